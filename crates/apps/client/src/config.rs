@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use milena_base::exponential_backoff;
 use milena_protocol::Str;
 use tokio::net::TcpStream;
 
@@ -100,8 +101,11 @@ impl ClientConfig {
 
     /// The backoff before a retry, with `attempt` starting at 0. As in Kafka, it doubles up to `retry.backoff.max.ms`.
     pub fn backoff(&self, attempt: u32) -> Duration {
-        let doubled = self.retry_backoff.saturating_mul(1 << attempt.min(16));
-        doubled.min(self.retry_backoff_max.max(self.retry_backoff))
+        exponential_backoff(
+            self.retry_backoff,
+            attempt,
+            self.retry_backoff_max.max(self.retry_backoff),
+        )
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use milena_admin::configs::Configs;
-use milena_base::{BrokerId, ErrorCode};
+use milena_base::{BrokerId, ErrorCode, plural_suffix};
 use milena_client::configs::{self, Detail};
 use milena_client::consumer::list_offsets;
 use milena_client::{Client, Error, Target, now_millis};
@@ -68,7 +68,7 @@ pub fn missing_brokers_notice(directories: &LogDirsByBroker) -> Option<String> {
     let brokers: Vec<String> = failed.map(|(broker, _)| broker.to_string()).collect();
     Some(format!(
         "The replicas on broker{} {} are unknown: {error}",
-        if brokers.len() == 1 { "" } else { "s" },
+        plural_suffix(brokers.len()),
         brokers.join(", ")
     ))
 }

@@ -13,7 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::{ErrorCode, Instant, MirrorState, Now, Plant, planted, reached};
+use milena_base::{
+    ErrorCode, Instant, MirrorState, Now, Plant, exponential_backoff, planted, reached,
+};
 use milena_protocol::fetch_response::PartitionData;
 use milena_protocol::produce_response::PartitionProduceResponse;
 use milena_records::BatchHeader;
@@ -353,7 +355,7 @@ impl Partition {
 
     pub fn fail(&mut self, error: String, now: Instant) {
         self.restart();
-        self.not_before = now + (BACKOFF_MIN * (1 << self.failures.min(8))).min(BACKOFF_MAX);
+        self.not_before = now + exponential_backoff(BACKOFF_MIN, self.failures, BACKOFF_MAX);
         self.failures += 1;
         self.progress.error = Some(error);
     }

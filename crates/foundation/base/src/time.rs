@@ -3,6 +3,13 @@
 use std::ops::{Add, AddAssign, Sub};
 use std::time::Duration;
 
+/// `first`, doubled this many times, but at most `max`. The caller adds any jitter, from its own source of randomness.
+pub fn exponential_backoff(first: Duration, doublings: u32, max: Duration) -> Duration {
+    first
+        .saturating_mul(2u32.saturating_pow(doublings))
+        .min(max)
+}
+
 /// Monotonic time since the node's start, in nanoseconds. For timers, leases and elections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instant(pub u64);

@@ -1,7 +1,7 @@
 //! A broker's memory: its use of the budget, the clients that wait for it or are refused, and the metrics of very many
 //! groups.
 
-use milena_base::one_line;
+use milena_base::{counted, one_line};
 
 use super::Report;
 use crate::Snapshot;
@@ -60,11 +60,11 @@ fn check_budget(broker: &Broker, report: &mut Report) {
         broker.id,
         memory.resident_bytes >> 20,
         memory.budget_bytes >> 20,
-        counted(memory.groups, "group"),
-        counted(memory.offsets, "offset"),
-        counted(memory.transactional_ids, "transactional id"),
-        counted(memory.producer_ids, "producer id"),
-        counted(memory.schemas, "schema"),
+        counted(memory.groups as usize, "group"),
+        counted(memory.offsets as usize, "offset"),
+        counted(memory.transactional_ids as usize, "transactional id"),
+        counted(memory.producer_ids as usize, "producer id"),
+        counted(memory.schemas as usize, "schema"),
     );
     if memory.resident_bytes >= memory.budget_bytes / 100 * PROBLEM_BUDGET_PERCENT {
         report.problem(CHECK, message, BUDGET_REMEDY);
@@ -95,7 +95,7 @@ fn check_refusals(broker: &Broker, report: &mut Report) {
         let mut message = format!(
             "Broker {} has recently refused {}, because its memory pool {} held {} of {} MiB.",
             broker.id,
-            counted(pool.refusals, "request"),
+            counted(pool.refusals as usize, "request"),
             one_line(&pool.name),
             pool.used_bytes >> 20,
             pool.limit_bytes >> 20,
@@ -121,13 +121,9 @@ fn check_group_series(broker: &Broker, report: &mut Report) {
     let series = memory.groups * SERIES_PER_GROUP + memory.offsets * SERIES_PER_OFFSET;
     if memory.exports_groups && series > GROUP_SERIES_MAX {
         let id = broker.id;
-        let groups = counted(memory.groups, "group");
+        let groups = counted(memory.groups as usize, "group");
         let message =
             format!("The metrics of broker {id} have about {series} series for {groups}.");
         report.advice(CHECK, message, SERIES_REMEDY);
     }
-}
-
-fn counted(count: i64, noun: &str) -> String {
-    pluralize(count as usize, noun, &format!("{noun}s"))
 }

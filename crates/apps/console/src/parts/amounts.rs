@@ -1,7 +1,7 @@
 //! Formats numbers and times for display.
 
 use maud::{Html, html};
-use milena_base::{BrokerId, Timestamp};
+use milena_base::{BrokerId, Timestamp, plural_suffix};
 pub use milena_search::times::format_utc;
 
 /// `1.5 GiB`.
@@ -49,7 +49,7 @@ pub fn format_ids(ids: &[BrokerId]) -> String {
 
 /// `1 topic`, `2 topics`.
 pub fn pluralize(number: usize, singular: &str) -> String {
-    let suffix = if number == 1 { "" } else { "s" };
+    let suffix = plural_suffix(number);
     format!("{} {singular}{suffix}", format_count(number as i64))
 }
 

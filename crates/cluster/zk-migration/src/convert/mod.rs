@@ -5,6 +5,8 @@
 //! Start at [`OldTree::read`] and [`metadata`]. Data that cannot be migrated is reported, and aborts the migration if
 //! it must not be lost.
 
+use milena_base::{BrokerId, Timestamp, counted, plural_suffix};
+
 mod clients;
 mod configs;
 mod password;
@@ -19,7 +21,6 @@ pub mod unfinished;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use milena_base::{BrokerId, Timestamp};
 use milena_config::{NodeConfig, Secret, keys};
 use milena_metadata::{FEATURES, KRAFT_VERSION};
 use milena_node_dirs::format::OldMetadata;
@@ -213,13 +214,6 @@ impl MigratedMetadata {
     }
 }
 
-fn counted(count: usize, noun: &str) -> String {
-    match count {
-        1 => format!("1 {noun}"),
-        _ => format!("{count} {noun}s"),
-    }
-}
-
 impl OmittedData {
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -229,7 +223,7 @@ impl OmittedData {
     pub fn lines(&self) -> impl Iterator<Item = String> {
         self.0.iter().map(|((item, kind), names)| {
             let names: Vec<&str> = names.iter().map(String::as_str).collect();
-            let s = if names.len() == 1 { "" } else { "s" };
+            let s = plural_suffix(names.len());
             format!("{item} of {kind}{s} {}", names.join(", "))
         })
     }

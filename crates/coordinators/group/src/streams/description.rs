@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use milena_base::{ApiError, ErrorCode, Now, Standing};
+use milena_base::{ApiError, ErrorCode, Now, Standing, exponential_backoff};
 use milena_protocol::streams_group_describe_response as response;
 use milena_protocol::streams_group_topology_description_update_request as request;
 use milena_protocol::{
@@ -47,11 +47,11 @@ impl StreamsGroups {
             return false;
         }
         let attempts = previous.map_or(0, |requests| requests.attempts + 1);
-        let backoff = RETRY_BACKOFF * 2u32.pow(attempts.min(7));
+        let backoff = exponential_backoff(RETRY_BACKOFF, attempts, RETRY_BACKOFF_MAX);
         *requests = Some(DescriptionRequestBackoff {
             topology_epoch: epoch,
             attempts,
-            retry_at: now.mono + backoff.min(RETRY_BACKOFF_MAX),
+            retry_at: now.mono + backoff,
         });
         true
     }

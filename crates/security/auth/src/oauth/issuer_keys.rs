@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use milena_base::{Instant, Now};
+use milena_base::{Instant, Now, exponential_backoff};
 use tracing::{info, warn};
 
 use super::jwt::Jwt;
@@ -184,8 +184,8 @@ impl Refresher for IssuerKeys {
             state.due = now.mono + self.schedule.refresh;
         } else if now.mono >= state.due {
             let doublings = state.failures.saturating_sub(1).min(16);
-            let pause = self.schedule.backoff.saturating_mul(1 << doublings);
-            state.due = now.mono + pause.min(self.schedule.backoff_max);
+            state.due = now.mono
+                + exponential_backoff(self.schedule.backoff, doublings, self.schedule.backoff_max);
         }
     }
 }

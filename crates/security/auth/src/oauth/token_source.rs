@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use milena_base::{Instant, Now, Timestamp};
+use milena_base::{Instant, Now, Timestamp, exponential_backoff};
 use milena_config::SystemProperties;
 use tracing::{info, warn};
 
@@ -242,9 +242,7 @@ impl Schedule {
             None => (now, 1),
         };
         let delay = if last.is_retriable() {
-            self.backoff
-                .saturating_mul(1 << (count - 1).min(16))
-                .min(self.backoff_max)
+            exponential_backoff(self.backoff, (count - 1).min(16), self.backoff_max)
         } else {
             PERMANENT_ERROR_BACKOFF
         };

@@ -3,9 +3,8 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use milena_base::{Instant, Prng};
-use milena_config::NodeConfig;
-use milena_config::{BrokerKey, keys};
+use milena_base::{Instant, Prng, exponential_backoff};
+use milena_config::{BrokerKey, NodeConfig, keys};
 use milena_metadata::Image;
 use milena_quota::Windows;
 use tracing::warn;
@@ -200,14 +199,13 @@ pub(super) struct Backoff {
 
 impl Backoff {
     pub fn record_failure(&mut self, retry: RetryPolicy, prng: &mut Prng, now: Instant) {
-        let wait = retry
-            .initial_backoff
-            .saturating_mul(1 << self.failures.min(20));
+        let wait = exponential_backoff(
+            retry.initial_backoff,
+            self.failures.min(20),
+            retry.max_backoff,
+        );
         let jitter_factor = prng.below(2001) as f64 / 1000.0 - 1.0;
-        self.until = now
-            + wait
-                .min(retry.max_backoff)
-                .mul_f64(1.0 + retry.jitter * jitter_factor);
+        self.until = now + wait.mul_f64(1.0 + retry.jitter * jitter_factor);
         self.failures = self.failures.saturating_add(1);
     }
 }

@@ -151,5 +151,5 @@ fn excerpt(bytes: &[u8]) -> String {
 }
 
 fn dead_letters(count: u64) -> String {
-    format!("{count} dead letter{}", if count == 1 { "" } else { "s" })
+    milena_base::counted(count as usize, "dead letter")
 }

@@ -6,7 +6,7 @@ use milena_admin::balance::decommission::DecommissionStatus;
 use milena_admin::balance::{
     BrokerChange, Cancelled, Event, Progress, Proposal, Status, Transfer, name,
 };
-use milena_base::{BrokerId, TopicPartition};
+use milena_base::{BrokerId, TopicPartition, counted};
 
 use crate::shared::pretty::table;
 
@@ -21,10 +21,6 @@ fn duration(duration: Duration) -> String {
         seconds @ ..7200 => format!("{} min", seconds / 60),
         seconds => format!("{} h {} min", seconds / 3600, seconds / 60 % 60),
     }
-}
-
-fn count(number: usize, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 fn names<'a>(partitions: impl ExactSizeIterator<Item = &'a TopicPartition>) -> String {
@@ -83,7 +79,7 @@ pub fn proposal(proposal: &Proposal) -> String {
     } else {
         format!(
             "{}, {} to copy: about {} at {}/s per broker.",
-            count(proposal.moves.len() + proposal.dir_moves.len(), "move"),
+            counted(proposal.moves.len() + proposal.dir_moves.len(), "move"),
             bytes(proposal.bytes()),
             duration(proposal.estimated_time),
             bytes(proposal.throttle)
@@ -160,7 +156,7 @@ pub fn cancelled(cancelled: &Cancelled) -> String {
     } else {
         format!(
             "Cancelled {}: {}.",
-            count(cancelled.partitions.len(), "move"),
+            counted(cancelled.partitions.len(), "move"),
             names(cancelled.partitions.iter())
         )
     }];
@@ -179,7 +175,7 @@ fn progress(progress: &Progress) -> String {
     format!(
         "{} of {} done, {} of {} copied",
         progress.moves_done,
-        count(progress.moves, "move"),
+        counted(progress.moves, "move"),
         bytes(progress.bytes_done),
         bytes(progress.bytes)
     )

@@ -7,14 +7,14 @@ use milena_admin::reassignments::{self, Reassignments};
 use milena_admin::throttles::{
     self, DIR_RATE, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, LEADER_REPLICAS, Move,
 };
-use milena_base::{BrokerId, TopicPartition};
+use milena_base::{BrokerId, TopicPartition, plural_suffix};
 use milena_cli::output::out;
 use milena_client::{Client, Error};
 use tokio::time::{Instant, sleep};
 
 use super::Failure;
 use super::placement::{self, Candidate, Start};
-use super::plan::{self, Assignment, Plan, Replica, joined, plural, replica_name};
+use super::plan::{self, Assignment, Plan, Replica, joined, replica_name};
 use super::{cluster, states};
 use crate::shared::config_resources;
 
@@ -124,7 +124,7 @@ impl Reassigner {
         }
         out(format_args!(
             "Successfully started partition reassignment{} for {}\n",
-            plural(targets.len()),
+            plural_suffix(targets.len()),
             joined(targets.keys())
         ));
         self.move_dirs(plan.dirs.clone(), execution.timeout_ms)
@@ -221,7 +221,7 @@ impl Reassigner {
             if Instant::now() >= until {
                 return Err(Failure::Terse(format!(
                     "Timed out before log directory move{} could be started for: {}",
-                    plural(pending.len()),
+                    plural_suffix(pending.len()),
                     joined(pending.keys().map(replica_name))
                 )));
             }
@@ -264,13 +264,13 @@ impl Reassigner {
             if !rejected.is_empty() {
                 return Err(Failure::Terse(format!(
                     "Error cancelling partition reassignment{} for:\n{}",
-                    plural(rejected.len()),
+                    plural_suffix(rejected.len()),
                     error_lines(&rejected)
                 )));
             }
             out(format_args!(
                 "Successfully cancelled partition reassignment{} for: {}\n",
-                plural(targets.len()),
+                plural_suffix(targets.len()),
                 joined(targets.keys())
             ));
         }
@@ -300,7 +300,7 @@ impl Reassigner {
         brokers.extend(plan.targets.iter().flat_map(|(_, replicas)| replicas));
         out(format_args!(
             "Clearing broker-level throttles on broker{} {}\n",
-            plural(brokers.len()),
+            plural_suffix(brokers.len()),
             joined(&brokers)
         ));
         let keys = [LEADER_RATE, FOLLOWER_RATE, DIR_RATE];
@@ -316,7 +316,7 @@ impl Reassigner {
             .collect();
         out(format_args!(
             "Clearing topic-level throttles on topic{} {}\n",
-            plural(topics.len()),
+            plural_suffix(topics.len()),
             joined(&topics)
         ));
         let changes = [(LEADER_REPLICAS, None), (FOLLOWER_REPLICAS, None)];

@@ -18,11 +18,6 @@ pub fn replica_name((broker, topic, partition): &Replica) -> String {
     format!("{topic}-{partition}-{broker}")
 }
 
-/// The plural suffix for a count.
-pub fn plural(count: usize) -> &'static str {
-    if count == 1 { "" } else { "s" }
-}
-
 pub fn joined<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
     let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
     items.join(",")

@@ -9,7 +9,7 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use milena_base::{BrokerId, Timestamp, Uuid};
+use milena_base::{BrokerId, Timestamp, Uuid, plural_suffix};
 use milena_cli::output::{self, out};
 use milena_cli::subcommands::{Arg, Command, Tool, arg, flag};
 use milena_cli::{connect, settings};
@@ -229,7 +229,7 @@ fn describe_directories(directories: &[PathBuf]) -> (String, bool) {
     }
     let mut list = |items: &[String]| {
         if !items.is_empty() {
-            let s = if items.len() == 1 { "" } else { "s" };
+            let s = plural_suffix(items.len());
             let _ = writeln!(text, "Found problem{s}:\n  {}\n", items.join("\n  "));
         }
     };
