@@ -50,7 +50,7 @@ impl Properties {
         let mut lines = natural_lines(text).into_iter().enumerate();
         while let Some((at, first)) = lines.next() {
             let first = first.trim_start_matches(is_blank);
-            if first.is_empty() || first.starts_with(['#', '!']) {
+            if matches!(first, "" | "\\") || first.starts_with(['#', '!']) {
                 continue;
             }
             let mut logical = first.to_owned();

@@ -23,7 +23,9 @@ fn parse_datetime(text: &str) -> Option<i64> {
         .next()?
         .parse()
         .ok()?;
-    let mut parts = DateTimeParts::parse(text).filter(|parts| parts.date.is_some())?;
+    // Java prints the name of a zone in brackets after its offset, and Kafka ignores it.
+    let mut parts = DateTimeParts::parse(text.split('[').next()?)?;
+    parts.date.filter(|date| date.year() > 0)?;
     parts.time = Some(parts.time?.replace_millisecond(millis).ok()?);
     Some(parts.timestamp().0)
 }
@@ -31,4 +33,23 @@ fn parse_datetime(text: &str) -> Option<i64> {
 /// Parses an ISO 8601 duration to milliseconds. Error messages match Kafka's.
 pub fn duration(text: &str) -> Result<i64, String> {
     milena_config::iso_duration_ms(text).ok_or_else(|| "Text cannot be parsed to a Duration".into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_read_as_in_kafka() {
+        let rows = include_str!("../../../tests/kafka_datetimes.txt").lines();
+        let mut differences = Vec::new();
+        for row in rows.filter(|row| !row.is_empty() && !row.starts_with('#')) {
+            let cells = Vec::from_iter(row.split_whitespace());
+            let result = datetime(cells[0]).map_or("invalid".into(), |ms| ms.to_string());
+            if result != cells[cells.len() - 1] {
+                differences.push(format!("{row}: {result}"));
+            }
+        }
+        assert!(differences.is_empty(), "{}", differences.join("\n"));
+    }
 }
