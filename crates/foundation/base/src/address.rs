@@ -22,7 +22,7 @@ pub fn trim_brackets(host: &str) -> &str {
 
 /// The text between the brackets of `[ipv6]`, or `None` unless both are present.
 pub fn strip_brackets(host: &str) -> Option<&str> {
-    host.strip_prefix('[')?.strip_suffix(']')
+    host.strip_circumfix('[', ']')
 }
 
 /// Whether a host, without brackets, is `localhost` or a loopback address.

@@ -158,7 +158,7 @@ impl Allowed {
 }
 
 fn options(text: &'static str) -> Option<Vec<&'static str>> {
-    let inner = text.strip_prefix('[')?.strip_suffix(']')?;
+    let inner = text.strip_circumfix('[', ']')?;
     Some(
         inner
             .split(", ")
@@ -168,7 +168,7 @@ fn options(text: &'static str) -> Option<Vec<&'static str>> {
 }
 
 fn range(text: &'static str) -> Option<Rule> {
-    let inner = text.strip_prefix('[')?.strip_suffix(']')?;
+    let inner = text.strip_circumfix('[', ']')?;
     let (min, max) = inner.split_once("...")?;
     let bound = |text: &'static str| {
         let text = text.trim_matches(',');

@@ -64,7 +64,7 @@ fn push_property(name: &mut String, key: &str, value: Label<'_>) {
         Label::Number(number) => write!(name, "{number}").expect("memory can be written to"),
         Label::Text(text) => {
             // A log directory's path has its quotes already: Prometheus shows them, too.
-            let path = text.strip_prefix('"').and_then(|it| it.strip_suffix('"'));
+            let path = text.strip_circumfix('"', '"');
             push_quoted(name, path.filter(|_| key == "logDirectory").unwrap_or(text));
         }
     }

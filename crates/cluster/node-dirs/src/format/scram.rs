@@ -99,12 +99,7 @@ fn components(body: &str) -> Result<BTreeMap<String, String>, FormatError> {
         let Some((key, value)) = component.split_once('=') else {
             return FormatError::reject("No equals sign found in a SCRAM component");
         };
-        let quoted = value.len() >= 2 && value.starts_with('"') && value.ends_with('"');
-        let value = if quoted {
-            &value[1..value.len() - 1]
-        } else {
-            value
-        };
+        let value = value.strip_circumfix('"', '"').unwrap_or(value);
         parts.insert(key.to_owned(), value.to_owned());
     }
     Ok(parts)

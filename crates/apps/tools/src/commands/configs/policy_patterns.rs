@@ -12,7 +12,7 @@ pub fn is_pattern(key: &str) -> bool {
 
 /// The text between the brackets, if one pair encloses the whole value, as in Kafka's syntax for commas.
 pub fn enclosed(value: &str) -> Option<&str> {
-    let inner = value.strip_prefix('[')?.strip_suffix(']')?;
+    let inner = value.strip_circumfix('[', ']')?;
     let depth = inner
         .chars()
         .try_fold(0usize, |depth, letter| match letter {
