@@ -12,7 +12,7 @@ type Description = &'static [BorrowedFormatItem<'static>];
 
 const DATE: Description = format_description!(
     version = 2,
-    "[year]-[month padding:none]-[day padding:none][optional [[first [ ][T][t]]]]"
+    "[year]-[month padding:none]-[day padding:none]"
 );
 const TIME: Description = format_description!(
     version = 2,
@@ -31,14 +31,27 @@ pub struct DateTimeParts {
     pub offset: Option<UtcOffset>,
 }
 
+/// Leaves `rest` unchanged if it does not begin with such a part.
+fn parse_part(rest: &mut &[u8], description: Description) -> Option<Parsed> {
+    let mut parsed = Parsed::new();
+    *rest = parsed.parse_items(rest, description).ok()?;
+    Some(parsed)
+}
+
+/// Skips what follows a date: a space, or a `T` before a time.
+fn skip_separator(rest: &mut &[u8]) -> bool {
+    let is_separated = matches!(rest, [b' ', ..] | [b'T' | b't', b'0'..=b'9', ..]);
+    *rest = &rest[usize::from(is_separated)..];
+    is_separated
+}
+
 impl DateTimeParts {
     pub fn parse(text: &str) -> Option<DateTimeParts> {
         let mut rest = text.as_bytes();
-        let [date, time, offset] = [DATE, TIME, OFFSET].map(|description| {
-            let mut parsed = Parsed::new();
-            rest = parsed.parse_items(rest, description).ok()?;
-            Some(parsed)
-        });
+        let date = parse_part(&mut rest, DATE);
+        let is_separated = date.is_none() || skip_separator(&mut rest);
+        let time = is_separated.then(|| parse_part(&mut rest, TIME)).flatten();
+        let offset = parse_part(&mut rest, OFFSET);
         let offset = match (offset, rest) {
             (Some(offset), b"") => Some(
                 UtcOffset::try_from(offset)
@@ -69,5 +82,20 @@ impl DateTimeParts {
     /// Like [`DateTimeParts::nanos`], rounded down to milliseconds.
     pub fn timestamp(self) -> Timestamp {
         Timestamp(self.nanos().div_euclid(1_000_000) as i64)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_separator_stands_only_between_two_parts() {
+        for text in ["2020-01-11T2:00Z", "2020-01-11 2:00", "2020-01-11", "2:00"] {
+            assert!(DateTimeParts::parse(text).is_some(), "{text}");
+        }
+        for text in ["2020-01-112:00Z", "2020-01-11T"] {
+            assert_eq!(DateTimeParts::parse(text), None, "{text}");
+        }
     }
 }

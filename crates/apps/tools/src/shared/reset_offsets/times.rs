@@ -25,6 +25,7 @@ fn parse_datetime(text: &str) -> Option<i64> {
         .ok()?;
     // Java prints the name of a zone in brackets after its offset, and Kafka ignores it.
     let mut parts = DateTimeParts::parse(text.split('[').next()?)?;
+    parts.offset?;
     parts.date.filter(|date| date.year() > 0)?;
     parts.time = Some(parts.time?.replace_millisecond(millis).ok()?);
     Some(parts.timestamp().0)
@@ -51,5 +52,10 @@ mod tests {
             }
         }
         assert!(differences.is_empty(), "{}", differences.join("\n"));
+    }
+
+    #[test]
+    fn the_name_of_a_zone_is_not_taken_for_utc() {
+        assert!(datetime("2020-01-01T00:00:00.000[Europe/Paris]").is_err());
     }
 }
