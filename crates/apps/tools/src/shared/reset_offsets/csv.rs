@@ -203,18 +203,25 @@ impl Columns {
     /// Returns the row's group, partition and offset, or `None` if it is invalid.
     fn read(self, row: &Row<'_>, single: Option<&str>) -> Option<(String, TopicPartition, i64)> {
         let values = &row.values;
-        // A quote that is not closed would make the following rows a part of this one's group.
-        let has_open_quote = row.text.matches('"').count() % 2 == 1;
-        if has_open_quote || values.len() != self.count() || values[self.topic].trim().is_empty() {
+        if values.len() != self.count() || values[self.topic].trim().is_empty() {
             return None;
         }
 
         let group = self.group.map(|index| values[index].as_str()).or(single)?;
+        if self.group.is_some() && !is_spelled_in(group, row.text) {
+            return None;
+        }
         let topic = Str::copy(values[self.topic].trim());
         let partition = values[self.partition].trim().parse().ok()?;
         let offset = values[self.offset].trim().parse().ok()?;
         Some((group.to_owned(), (topic, partition), offset))
     }
+}
+
+/// The reader accepts misplaced quotes. In a group's name, they would give the row to another group, which skips it.
+fn is_spelled_in(value: &str, row: &str) -> bool {
+    let is_plain = !value.contains(['"', '\r', '\n']);
+    is_plain && row.contains(value) || row.contains(&format!("\"{}\"", value.replace('"', "\"\"")))
 }
 
 #[cfg(test)]
@@ -251,6 +258,9 @@ mod tests {
             ("", "a,zero,five"),
             ("", "team,topic,partition,offset"),
             ("", "\"g,a,0,5"),
+            ("g,b,1,2\n", "\"g\" ,a,0,5"),
+            ("g,b,1,2\n", " \"g\",a,0,5"),
+            ("", "\"g,a,0,5\n\"g,b,1,2"),
             ("", "\"g,a,0,5\n\"h\",b,1,2"),
             ("a;0;5\n", "b;1;1.234"),
             ("a;0;5\n", "b;1;1,23E+11"),
