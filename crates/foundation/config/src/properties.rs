@@ -4,9 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use encoding_rs::Encoding;
-use encoding_rs::mem::decode_latin1;
 
-use crate::text::{EncodingError, settings_text};
+use crate::text::{EncodingError, latin1_text, settings_text};
 
 /// An error in a properties file, or in an override on the command line.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -40,7 +39,7 @@ impl Properties {
     pub fn parse(bytes: &[u8]) -> Result<Properties, PropertiesError> {
         match Encoding::for_bom(bytes) {
             Some(_) => Properties::parse_text(&settings_text(bytes)?),
-            None => Properties::parse_text(&decode_latin1(bytes)),
+            None => Properties::parse_text(&latin1_text(bytes)?),
         }
     }
 
