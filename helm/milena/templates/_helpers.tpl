@@ -1,3 +1,6 @@
+{{/* `helm upgrade --reuse-values` keeps the defaults of the installed chart, so a value that the previous chart lacks
+can be missing. */}}
+
 {{- define "milena.name" -}}
 {{- $default := ternary .Release.Name (printf "%s-milena" .Release.Name) (contains "milena" .Release.Name) -}}
 {{- .Values.fullnameOverride | default $default -}}

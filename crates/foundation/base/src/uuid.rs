@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 
+use base64::display::Base64Display;
 use base64::engine::GeneralPurpose;
 use base64::{DecodeError, Engine, alphabet};
 
@@ -90,7 +91,7 @@ impl Uuid {
 
 impl fmt::Display for Uuid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&BASE64.encode(self.0))
+        write!(f, "{}", Base64Display::new(&self.0, &BASE64))
     }
 }
 

@@ -22,7 +22,7 @@ use crate::topic_description::{LogKind, TopicDescription};
 /// Lets a restarted broker continue. Its lines are the version, the name of the note, and the recovery point.
 const FILE: &str = "final-upload";
 const VERSION: &str = "1";
-/// The contents of the note.
+/// The contents of the note. The stored format has them in a file of their own.
 const DESCRIPTION_FILE: &str = "final-upload-topic";
 const FILE_BYTES_MAX: u64 = 16 << 20;
 

@@ -266,6 +266,8 @@ fn failure(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Failure {
 /// The raw contents of the XML elements with this name, up to the first error.
 pub(super) fn elements<'a>(xml: &'a str, name: &'a str) -> impl Iterator<Item = Cow<'a, str>> {
     let mut reader = quick_xml::Reader::from_str(xml);
+    // Some gateways do not escape their messages.
+    reader.config_mut().allow_dangling_amp = true;
     std::iter::from_fn(move || {
         loop {
             match reader.read_event().ok()? {
