@@ -149,13 +149,13 @@ fn write_tools(dir: &Path, program: &Path) -> Result<usize, String> {
     let names = scripts
         .iter()
         .flat_map(|(name, _)| [name, name.trim_end_matches(".sh")]);
-    let foreign = names.map(|name| dir.join(name));
-    let foreign = foreign.filter(|path| path.exists() && !is_own_tool(path));
-    let foreign: Vec<String> = foreign.map(|path| path.display().to_string()).collect();
-    if let [first, rest @ ..] = &foreign[..] {
+    let is_foreign = |name: &&str| dir.join(name).exists() && !is_own_tool(&dir.join(name));
+    let foreign = Vec::from_iter(names.filter(is_foreign));
+    if !foreign.is_empty() {
         return Err(format!(
-            "{first} and {} more are not Milena's: choose another directory, or remove them",
-            rest.len()
+            "{} has other files with the tools' names: {}. Choose another directory, or remove them",
+            dir.display(),
+            foreign.join(", ")
         ));
     }
     let describe = |path: &Path, error: io::Error| format!("{}: {error}", path.display());
