@@ -20,7 +20,7 @@ use crate::node_tls;
 /// While the mode is off, the thread only reads two values in memory this often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// The balancer only acts as a client, so a panic restarts it after this time and does not stop the node.
-const RESTART_DELAY: Duration = Duration::from_secs(60);
+const RESTART_DELAY: Duration = Duration::from_mins(1);
 
 /// The balancer's thread. It starts no more moves once this is dropped.
 pub struct Balancer(Arc<AtomicBool>);

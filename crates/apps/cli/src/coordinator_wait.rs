@@ -9,7 +9,7 @@ use milena_client::Error;
 
 const ROUTINE_WAIT_MAX: Duration = Duration::from_secs(3);
 /// Retries are much more frequent, so an error after this pause begins another wait.
-const PAUSE_MIN: Duration = Duration::from_secs(60);
+const PAUSE_MIN: Duration = Duration::from_mins(1);
 
 /// The times of the first and the latest error.
 struct Wait(Option<(Instant, Instant)>);

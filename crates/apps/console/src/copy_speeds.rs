@@ -13,7 +13,7 @@ use milena_protocol::TopicPartition;
 /// The shortest measurement spans two of the brokers' quota windows.
 const SPAN_MIN: Duration = Duration::from_secs(22);
 /// Older sizes are dropped, so that a new throttle shows.
-const SPAN_MAX: Duration = Duration::from_secs(180);
+const SPAN_MAX: Duration = Duration::from_mins(3);
 /// Together with the span, these bound the memory.
 const SAMPLE_INTERVAL_MIN: Duration = Duration::from_secs(4);
 const COPIES_MAX: usize = 2000;

@@ -18,8 +18,8 @@ use crate::schemas::SchemaSource;
 use crate::submissions::Submissions;
 
 /// A session expires after this idle time, and at the latest after `SESSION_AGE_MAX`.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60 * 60);
-const SESSION_AGE_MAX: Duration = Duration::from_secs(12 * 60 * 60);
+const IDLE_TIMEOUT: Duration = Duration::from_hours(1);
+const SESSION_AGE_MAX: Duration = Duration::from_hours(12);
 /// Beyond this limit, the least recently used session is evicted.
 const SESSIONS_MAX: usize = 200;
 /// The limit for notices that have not been shown yet.

@@ -12,7 +12,7 @@ const ZOOKEEPER_READY: &str = "[FileTxnLog] Creating new log file: log.1";
 /// That module then waits for this line, and not for its `kafka-configs` to exit. So the line must follow the change.
 const ADDRESS_CHANGED: &str = "Checking need to trigger auto leader balancing";
 /// The module changes the address at once, and other modules never do.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
+const CHANGE_TIMEOUT: Duration = Duration::from_mins(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Whether the entry point started this process.

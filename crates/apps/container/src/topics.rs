@@ -7,7 +7,7 @@ use crate::variables::Environment;
 use crate::{Binary, cub};
 
 /// How long to wait for the brokers, unless `START_TIMEOUT` is set.
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(600);
+const DEFAULT_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// Converts `name:partitions:replicas[:cleanup.policy]` into flags of `kafka-topics`.
 fn flags(topic: &str) -> Result<Vec<String>, String> {

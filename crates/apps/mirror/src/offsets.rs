@@ -31,7 +31,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const STALL_INTERVALS: u32 = 4;
 const STALL_TIME_MIN: Duration = Duration::from_secs(3);
 /// Unchanged offsets are compared with the target's again after this time, in case those were deleted.
-const RECHECK_INTERVAL: Duration = Duration::from_secs(600);
+const RECHECK_INTERVAL: Duration = Duration::from_mins(10);
 /// While no offset changes, the pause grows by one sync interval for this many offsets. A group counts as four.
 const IDLE_OFFSETS_PER_INTERVAL: usize = 200;
 /// A cut requests the metadata of all partitions from every broker.

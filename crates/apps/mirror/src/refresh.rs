@@ -22,7 +22,7 @@ use crate::shared::Shared;
 /// The pause between two refreshes grows by one sync interval for this many partitions.
 const PARTITIONS_PER_INTERVAL: usize = 5;
 const INTERVALS_MIN: u32 = 4;
-const INTERVAL_MAX: Duration = Duration::from_secs(600);
+const INTERVAL_MAX: Duration = Duration::from_mins(10);
 
 impl Shared<'_> {
     pub async fn refresh_offsets(&self) -> Infallible {

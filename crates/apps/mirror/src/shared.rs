@@ -36,7 +36,7 @@ const SCHEMA_INTERVAL_MIN: Duration = Duration::from_millis(500);
 /// While no records arrive, the pause between two checks grows by one sync interval for this many schema versions.
 const SCHEMAS_PER_INTERVAL: usize = 10;
 /// A warning is repeated after this time if its cause persists.
-const WARNING_INTERVAL: Duration = Duration::from_secs(600);
+const WARNING_INTERVAL: Duration = Duration::from_mins(10);
 
 /// A topic that is being copied, or is promoted.
 #[derive(Clone, Debug)]

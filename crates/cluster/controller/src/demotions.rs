@@ -47,9 +47,9 @@ use handovers::Handovers;
 
 /// How long a broker must be healthy after its first demotion. The time doubles with each relapse.
 const PROBATION_MIN: Duration = Duration::from_secs(10);
-const PROBATION_MAX: Duration = Duration::from_secs(600);
+const PROBATION_MAX: Duration = Duration::from_mins(10);
 /// A demotion is a relapse if the last one ended within this time.
-const RELAPSE_WITHIN: Duration = Duration::from_secs(3600);
+const RELAPSE_WITHIN: Duration = Duration::from_hours(1);
 /// How long a controlled shutdown waits for the demoted broker to rejoin the ISRs that need it.
 const SHUTDOWN_DELAY_MAX: Duration = Duration::from_secs(3);
 /// The reports are evaluated at most this often, however many heartbeats arrive.
@@ -57,9 +57,9 @@ const DIAGNOSIS_INTERVAL: Duration = Duration::from_millis(200);
 /// In the mode `act`, a sick leader holds `acks=1` responses for this long, so that its successor can catch up.
 const HANDOVER_TIME: Duration = Duration::from_secs(1);
 /// If another broker is sick within this time after a demotion, the cause may be load that has followed the leaderships.
-const SUCCESSOR_ACCUSED_WITHIN: Duration = Duration::from_secs(60);
+const SUCCESSOR_ACCUSED_WITHIN: Duration = Duration::from_mins(1);
 /// If load is the suspected cause, demotions are suspended until there has been no finding for this long.
-const SUSPENSION: Duration = Duration::from_secs(600);
+const SUSPENSION: Duration = Duration::from_mins(10);
 /// A sick controller that is elected again within this time stays active.
 const RESIGNATION_INTERVAL_MIN: Duration = Duration::from_secs(30);
 

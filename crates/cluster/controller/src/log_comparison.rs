@@ -69,7 +69,7 @@ pub use queries::{LogEndQuery, QueriedPartition};
 /// How long to wait for an unavailable replica before electing another one, which may have fewer records.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait for a broker that sends heartbeats but is not active yet. Log recovery can take minutes.
-const STARTUP_TIMEOUT: Duration = Duration::from_secs(300);
+const STARTUP_TIMEOUT: Duration = Duration::from_mins(5);
 /// How long an unclean election waits for the responses of live brokers.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 

@@ -25,7 +25,7 @@ use crate::thresholds::{
 /// Only reports up to this age can accuse a broker. A broker that notices trouble reports four times a second.
 const EVIDENCE_AGE_MAX: Duration = Duration::from_millis(1500);
 /// An overload returns when the clients time out and send their backlog again, which librdkafka does after a minute.
-const CONGESTION_MEMORY: Duration = Duration::from_secs(120);
+const CONGESTION_MEMORY: Duration = Duration::from_mins(2);
 
 /// A sick broker and the evidence. The fields are those of a `Demotion`.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use std::time::Duration;
 use milena_base::Instant;
 
 /// An address can stay for 30 seconds in the DNS cache of Kubernetes, and for another 30 in a JVM.
-pub const PEER_WAIT_MAX: Duration = Duration::from_secs(60);
+pub const PEER_WAIT_MAX: Duration = Duration::from_mins(1);
 
 #[derive(Debug, Default)]
 pub enum PeerWait {

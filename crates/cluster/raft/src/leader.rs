@@ -17,10 +17,10 @@ use crate::change::{EndpointCheck, VoterChange};
 use crate::voters::{ReplicaKey, Voter, VoterSet};
 
 /// An observer is removed if it has not fetched for this long.
-const OBSERVER_SESSION: Duration = Duration::from_secs(300);
+const OBSERVER_SESSION: Duration = Duration::from_mins(5);
 
 /// A replica can only become a voter if it has fetched within this time.
-const CAUGHT_UP_SESSION: Duration = Duration::from_secs(3600);
+const CAUGHT_UP_SESSION: Duration = Duration::from_hours(1);
 
 /// The maximum number of tracked observers. A fetch may name any replica id, so only the most recent ones are kept.
 const OBSERVERS_MAX: usize = 10_000;

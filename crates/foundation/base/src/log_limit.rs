@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::{Digest, Instant};
 
-const LOG_INTERVAL: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_mins(1);
 /// The causes of one source that are logged separately within an interval. Further ones share a line.
 const CAUSES_MAX: usize = 8;
 

@@ -7,7 +7,7 @@ use milena_client::{Client, ClientConfig, Error, Target, metadata_request, topic
 use milena_protocol::create_topics_request::CreatableTopic;
 use milena_protocol::metadata_response::MetadataResponseTopic;
 
-pub const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
+pub const DEFAULT_TIMEOUT: Duration = Duration::from_mins(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Selects the cluster's default for the partitions or the replication factor.
 pub const DEFAULT: i8 = -1;

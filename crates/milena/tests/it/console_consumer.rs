@@ -12,7 +12,7 @@ use crate::node::{Node, NodeDir};
 use crate::tools::tool;
 use crate::wire::{Wire, batch, produce};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 fn consumer(node: &Node, args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_milena"));

@@ -10,7 +10,7 @@ use crate::node::{Node, NodeDir};
 use crate::tools::tool;
 use crate::wire::Wire;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 const GROUP: &str = "workers";
 
 fn node_dir() -> NodeDir {

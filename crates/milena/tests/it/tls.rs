@@ -44,11 +44,7 @@ impl Authority {
 
     /// Writes a key and its certificate for localhost, and returns the file name.
     pub fn sign(&self, to: &Path, name: &str) -> String {
-        self.sign_until(
-            to,
-            name,
-            SystemTime::now() + Duration::from_secs(100 * 86_400),
-        )
+        self.sign_until(to, name, SystemTime::now() + Duration::from_hours(2400))
     }
 
     fn sign_until(&self, to: &Path, name: &str, end: SystemTime) -> String {
@@ -248,7 +244,7 @@ fn a_certificate_is_reloaded_after_a_config_or_file_change() {
     let file = |name| node_dir.path().join(name);
     let other_name = authority.sign(&file("other.pem"), "node2");
     let untrusted = Authority::new().sign(&file("stranger.pem"), "node1");
-    let yesterday = SystemTime::now() - Duration::from_secs(86_400);
+    let yesterday = SystemTime::now() - Duration::from_hours(24);
     let expired = authority.sign_until(&file("expired.pem"), "node1", yesterday);
     for (store, expected) in [
         (&*untrusted, "other nodes would refuse"),

@@ -10,7 +10,7 @@ use tempfile::NamedTempFile;
 use crate::node::{Node, NodeDir};
 use crate::tools::tool;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 fn create(node: &Node, topic: &str, partitions: &str) {
     let args = ["--create", "--topic", topic, "--partitions", partitions];

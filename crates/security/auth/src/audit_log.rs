@@ -18,7 +18,7 @@ const QUEUED_BYTES_MAX: usize = 8 << 20;
 const OTHERS_QUEUED_BYTES_MAX: usize = QUEUED_BYTES_MAX / 4;
 
 /// Within this time, a rejection or a login is written once, and then only counted.
-const WINDOW: Duration = Duration::from_secs(60);
+const WINDOW: Duration = Duration::from_mins(1);
 /// The size of the different rejections of one window: in total, and for one principal at one address.
 const WINDOW_BYTES_MAX: usize = 64 << 10;
 const SOURCE_BYTES_MAX: usize = 16 << 10;

@@ -19,7 +19,7 @@ const ACCOUNT_DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// A Secret has at most 1 MiB. Its JSON is larger, and an annotation may repeat it.
 const SECRET_BYTES_MAX: u64 = 4 << 20;
 /// After this long the caller fails, and Kubernetes shows the error and restarts the container.
-const RETRY_TIME_MAX: Duration = Duration::from_secs(120);
+const RETRY_TIME_MAX: Duration = Duration::from_mins(2);
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
 

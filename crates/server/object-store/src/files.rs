@@ -21,7 +21,7 @@ use crate::runtime::random;
 
 /// The directory of incomplete objects.
 const STAGING: &str = ".uploads";
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 /// An incomplete object that nothing was written to for this long has lost its process.
 const STAGED_IDLE_MAX: Duration = Duration::from_hours(24);
 const STAGED_SWEEP_INTERVAL: Duration = Duration::from_hours(1);

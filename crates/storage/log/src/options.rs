@@ -98,7 +98,7 @@ impl Default for LogOptions {
             min_compaction_lag_ms: 0,
             max_compaction_lag_ms: i64::MAX,
             delete_retention_ms: 24 * 3_600_000,
-            file_delete_delay: Duration::from_secs(60),
+            file_delete_delay: Duration::from_mins(1),
             producer_id_expiration_ms: 24 * 3_600_000,
             is_mirror: false,
             tiering: None,

@@ -14,7 +14,7 @@ use super::server::{End, Server, Vendor};
 use super::{java, python};
 use crate::parts::retriable;
 
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_mins(1);
 const PAUSE: Duration = Duration::from_millis(50);
 
 pub fn run(form: Form) -> Result<(), String> {

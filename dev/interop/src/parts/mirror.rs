@@ -16,7 +16,7 @@ const ROUNDS: usize = 10;
 const LINES_PER_ROUND: usize = 500;
 /// The number of lines that the group has consumed on the old cluster.
 const READ: usize = 300;
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 const PAUSE: Duration = Duration::from_millis(500);
 
 pub fn run() -> Result<(), String> {

@@ -34,7 +34,7 @@ min.insync.replicas=2
 group.initial.rebalance.delay.ms=0
 ";
 /// The timeout for the clients to make progress.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// The number of records by which each client must advance.
 pub(super) const PROGRESS_RECORDS: u64 = 50;
 

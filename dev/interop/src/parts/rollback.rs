@@ -166,7 +166,7 @@ fn transact(at: &str) -> Result<(), String> {
 /// Checks the state that the old brokers report.
 fn check(at: &str, old_tools: &mut ToolHost) -> Result<(), String> {
     let server_args = ["--bootstrap-server", at];
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(180);
+    let deadline = std::time::Instant::now() + std::time::Duration::from_mins(3);
     for (group, expected) in [("g", 200), ("new", 100)] {
         loop {
             let args = [&server_args[..], &["--describe", "--group", group]].concat();

@@ -12,8 +12,8 @@ use milena_testkit::{Process, Signal};
 use super::{crashes, java};
 use crate::parts::retriable;
 
-const START_TIMEOUT: Duration = Duration::from_secs(180);
-const STOP_TIMEOUT: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_mins(3);
+const STOP_TIMEOUT: Duration = Duration::from_mins(1);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// The implementation to run.

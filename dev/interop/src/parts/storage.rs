@@ -28,7 +28,7 @@ use super::java;
 use super::server::{self, End, Server, Vendor};
 use super::tool_host::ToolHost;
 
-const START_TIMEOUT: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_mins(1);
 
 pub fn run(form: Form) -> Result<(), String> {
     let quorums = [

@@ -32,7 +32,7 @@ const JOINS: Application = Application {
     release: java::KAFKA,
 };
 const OLDER_CLIENTS: &str = "4.3.1";
-const WAIT_TIMEOUT: Duration = Duration::from_secs(180);
+const WAIT_TIMEOUT: Duration = Duration::from_mins(3);
 const SETTINGS: &str = "transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n\
                         group.streams.initial.rebalance.delay.ms=500\n";
 /// The `kafka-streams-groups` commands that run while the application is active.

@@ -11,7 +11,7 @@ use super::node_dir::NodeDir;
 use super::server::{End, Vendor, milena};
 use super::{java, responses};
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 /// A client's final push is retained for three intervals, which must last until the other client has exited.
 const INTERVAL_MS: &str = "20000";
 const RECORDS: usize = 100;

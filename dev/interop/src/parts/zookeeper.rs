@@ -15,7 +15,7 @@ use crate::parts::retriable;
 /// The release in wurstmeister/zookeeper, and the last one that Apache Kafka shipped.
 pub const OLD: &str = "3.4.13";
 pub const NEW: &str = "3.8.4";
-const TIMEOUT: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_mins(3);
 const RECORDS: usize = 4000;
 const PAUSE: Duration = Duration::from_millis(50);
 

@@ -11,7 +11,7 @@ use super::server::{End, Server, Vendor, command};
 use super::zookeeper::{NEW, OLD};
 use crate::parts::retriable;
 
-const TIMEOUT: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_mins(3);
 const PAUSE: Duration = Duration::from_millis(50);
 pub const BY_SASL: &str =
     "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\n";

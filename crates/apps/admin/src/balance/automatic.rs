@@ -17,10 +17,10 @@ use super::tags::{self, Owner, Tags};
 use super::{Event, Failure, Goal, POLL_INTERVAL_MIN, State, Status, name, notes, propose};
 
 /// How often a settled cluster is examined. A shorter `balancer.settle.ms` shortens it.
-const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(60);
+const CHECK_INTERVAL_MAX: Duration = Duration::from_mins(1);
 const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// After an operator has cancelled our moves, we start none for this long.
-const PAUSE_AFTER_CANCELLATION: Duration = Duration::from_secs(900);
+const PAUSE_AFTER_CANCELLATION: Duration = Duration::from_mins(15);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {

@@ -26,7 +26,7 @@ const BALANCE_PLANS_MAX: usize = 3;
 /// How many plans in a row may end without one finished move.
 const FUTILE_PLANS_MAX: usize = 10;
 /// A copy that has come no closer to its leader for this long is reported.
-const STALL_TIME: Duration = Duration::from_secs(60);
+const STALL_TIME: Duration = Duration::from_mins(1);
 /// A target that goes offline gets this long to restart before its moves are planned again.
 const TARGET_OUTAGE_MAX: Duration = Duration::from_secs(30);
 /// A broker's metadata can lag behind the controller's, so a move that has vanished gets this long to show its result.

@@ -44,7 +44,7 @@ use crate::reassignments::{DirMoveError, Reassignment, Reassignments};
 pub const DEFAULT_THROTTLE: u64 = 50 << 20;
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Work that has begun survives an outage of this length, such as a controller failover.
-const OUTAGE_MAX: Duration = Duration::from_secs(300);
+const OUTAGE_MAX: Duration = Duration::from_mins(5);
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(500);
 
 /// Why a request was refused, or why it ended early.

@@ -17,7 +17,7 @@ use crate::snapshot::{Broker, LogDir, Partition, ReplicaState, StoredReplica};
 use crate::throttles::{DIR_RATE, FOLLOWER_RATE, FOLLOWER_REPLICAS, LEADER_RATE, LEADER_REPLICAS};
 
 const GIB: u64 = 1 << 30;
-const HOUR: Duration = Duration::from_secs(3600);
+const HOUR: Duration = Duration::from_hours(1);
 
 fn set(configs: &mut Result<Configs, Error>, level: Level, key: &str, value: &str) {
     let entry = DescribeConfigsResourceResult {

@@ -18,7 +18,7 @@ const UNCONFIRMED: &str = "The broker repairs it after it has confirmed the find
 const RATE_KEY: &str = "log.scan.max.bytes.per.second";
 /// A failing disk can damage thousands of replicas. Beyond this many of one broker, they share a finding.
 const DETAILED_REPLICAS_MAX: usize = 20;
-const PASS_AGE_MAX: Duration = Duration::from_secs(14 * 24 * 60 * 60);
+const PASS_AGE_MAX: Duration = Duration::from_hours(336);
 
 pub(super) fn check(snapshot: &Snapshot, command: CommandLine<'_>, report: &mut Report) {
     for broker in snapshot.live_brokers() {

@@ -47,7 +47,7 @@ pub async fn committed(
 impl Consumer {
     /// Looks up the positions that are not known yet. Returns when to call it again.
     pub(super) async fn look_up_positions(&mut self) -> Result<Instant, Error> {
-        let never = Instant::now() + Duration::from_secs(3600);
+        let never = Instant::now() + Duration::from_hours(1);
         let unknown: BTreeMap<TopicPartition, i64> = self
             .positions
             .iter()

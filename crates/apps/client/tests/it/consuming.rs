@@ -158,7 +158,7 @@ fn the_consumer_reconnects_after_a_single_request_timeout() {
         let start = BTreeMap::from([((Str::from(TOPIC), 0), Start::Offset(0))]);
         let config = ConsumerConfig::new(&properties).expect("good");
         let consumer = Consumer::new(client, config, Subscription::Partitions(start));
-        let until = Instant::now() + Duration::from_secs(60);
+        let until = Instant::now() + Duration::from_mins(1);
         let next = consumer.expect("no group is needed").next(until).await;
         next.expect("it goes on").expect("there is a record")
     });

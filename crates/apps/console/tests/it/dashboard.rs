@@ -37,7 +37,7 @@ fn a_failed_request_for_configs_is_not_taken_for_a_lost_quorum() {
     std::thread::spawn(move || proxy_until_describe_configs(&listener, &target));
     let properties = [("bootstrap.servers".to_owned(), proxy.to_string())];
     let mut client = Client::new(ClientConfig::new(&properties.into()).unwrap(), Prng::new(1));
-    let snapshot_future = Snapshot::take(&mut client, Duration::from_secs(60));
+    let snapshot_future = Snapshot::take(&mut client, Duration::from_mins(1));
     let snapshot = milena_client::run(snapshot_future).unwrap();
     assert!(snapshot.default_configs.is_err());
     assert_eq!(snapshot.quorum.unwrap().leader.0, 1);

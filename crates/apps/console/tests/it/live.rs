@@ -31,7 +31,7 @@ fn a_live_view_shows_no_records_after_logout() {
 
     let mut stream = TcpStream::connect(&address).unwrap();
     stream
-        .set_read_timeout(Some(Duration::from_secs(60)))
+        .set_read_timeout(Some(Duration::from_mins(1)))
         .unwrap();
     let headers = format!("Host: {address}\r\nConnection: close\r\nCookie: {cookie}\r\n");
     write!(

@@ -89,7 +89,7 @@ fn unread_report(node: &Node) -> Report {
         let found = UnreadDeletions::find(
             &mut client(node),
             groups,
-            Instant::now() + Duration::from_secs(60),
+            Instant::now() + Duration::from_mins(1),
         )
         .await;
         found.report(&mut report);

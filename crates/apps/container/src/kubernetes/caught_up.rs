@@ -17,7 +17,7 @@ use super::{DATA_DIR, FIRST_CONTROLLER_ID, Release, error_text, quorum};
 /// A check has up to three rounds of requests, which together must fit into the timeout of the probe.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// Twice the time for which Kubernetes caches an address by default.
-const DNS_WAIT_MAX: Duration = Duration::from_secs(60);
+const DNS_WAIT_MAX: Duration = Duration::from_mins(1);
 
 pub fn check(release: &Release) -> Result<(), String> {
     let node = release.node()?;

@@ -53,7 +53,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// An unchanged reason to wait is logged again after this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// After this long a task fails, and Kubernetes shows the error. It restarts an init container.
-const RETRY_TIME_MAX: Duration = Duration::from_secs(600);
+const RETRY_TIME_MAX: Duration = Duration::from_mins(10);
 
 pub fn run(binary: Binary, environment: &Environment, task: &[&str]) -> Result<(), String> {
     let run = match task {

@@ -9,11 +9,11 @@ use super::workloads::{Pod, StatefulSet, Workloads};
 use super::{RETRY_INTERVAL, Restarts, log, retry, stop_check};
 
 /// The limit of the startup probe.
-const WAIT_MAX: Duration = Duration::from_secs(24 * 3600);
+const WAIT_MAX: Duration = Duration::from_hours(24);
 /// A longer wait is reported as an event, and again after each such interval.
-const REPORT_INTERVAL: Duration = Duration::from_secs(120);
+const REPORT_INTERVAL: Duration = Duration::from_mins(2);
 /// A forced restart waits this long for the previous pod, which may be unable to start before the others are replaced.
-const FORCED_WAIT_MAX: Duration = Duration::from_secs(120);
+const FORCED_WAIT_MAX: Duration = Duration::from_mins(2);
 /// The interval between two attempts to repair the cluster.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(30);
 

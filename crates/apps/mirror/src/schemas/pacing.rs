@@ -16,7 +16,7 @@ const SPACING_MAX: Duration = Duration::from_secs(2);
 const RECOVERY_DIVISOR: u32 = 1_000;
 /// For a `Retry-After` that is missing or a date.
 const DEFAULT_PAUSE: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(300);
+const PAUSE_MAX: Duration = Duration::from_mins(5);
 
 #[derive(Debug, Default)]
 pub(super) struct Pacing(Mutex<State>);

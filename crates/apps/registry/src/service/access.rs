@@ -18,7 +18,7 @@ use crate::rest::{Operation, Resource};
 use crate::rules::{Error, Result};
 
 /// A changed password takes effect after this time.
-const LOGIN_LIFETIME: Duration = Duration::from_secs(60);
+const LOGIN_LIFETIME: Duration = Duration::from_mins(1);
 /// A changed ACL takes effect after this time.
 const ACL_LIFETIME: Duration = Duration::from_secs(2);
 const LOGINS_MAX: usize = 500;

@@ -27,7 +27,7 @@ use milena_tiered::{SegmentMetadata, SegmentState};
 use crate::shared::delete_records::{self, Required};
 
 const ACCEPT: &str = "accept-lost-segments";
-const READ_TIMEOUT: Duration = Duration::from_secs(60);
+const READ_TIMEOUT: Duration = Duration::from_mins(1);
 
 pub const SPEC: Spec = Spec {
     about: "Makes a running cluster use the remote store of a properties file although the cluster's marker is not in \

@@ -27,7 +27,7 @@ use crate::topic_description::LogKind;
 
 /// Without a delay, an outdated object stays for this many backup intervals, up to [`GRACE_MAX`].
 const GRACE_INTERVALS: u32 = 10;
-const GRACE_MAX: Duration = Duration::from_secs(3600);
+const GRACE_MAX: Duration = Duration::from_hours(1);
 const CONCURRENT_DELETIONS: usize = 8;
 /// A few objects that cannot be deleted do not stop a pass, but a failing store does.
 const FAILURES_MAX: usize = 8;
@@ -325,7 +325,7 @@ mod tests {
         let settings = Settings {
             interval: Duration::from_secs(1),
             may_delete: true,
-            deletion_delay: Duration::from_secs(60),
+            deletion_delay: Duration::from_mins(1),
             copy_bytes_per_second: u64::MAX,
         };
         for (replaced_ms, found_ms) in [(NOW, NOW + HOUR), (NOW - HOUR, NOW - HOUR)] {

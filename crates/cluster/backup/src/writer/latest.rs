@@ -211,7 +211,7 @@ mod tests {
                 .runtime
                 .run(other.read_summary(&bucket.storage, &bucket.layout))
                 .unwrap();
-            other.older_than(&brokers.into(), Duration::from_secs(300), Timestamp(NOW))
+            other.older_than(&brokers.into(), Duration::from_mins(5), Timestamp(NOW))
         };
         assert_eq!(overdue(), brokers);
         bucket

@@ -21,7 +21,7 @@ use crate::streams::NO_LINK;
 
 const CONCURRENT_LOGS: usize = 16;
 /// A pass begins no further turn after an interval, or after this long if that is longer.
-const PASS_TIME_MIN: Duration = Duration::from_secs(60);
+const PASS_TIME_MIN: Duration = Duration::from_mins(1);
 
 /// One log of a pass.
 #[derive(Clone)]

@@ -124,7 +124,7 @@ fn offsets_after_deletion(latency: Duration, request: Request) -> (Offset, Offse
             break;
         }
     }
-    site.runtime.advance_by(Duration::from_secs(60));
+    site.runtime.advance_by(Duration::from_mins(1));
     let stored = stored_positions(&site);
     (
         stored.latest[&PARTITION].1.log_start,

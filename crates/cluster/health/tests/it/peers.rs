@@ -10,7 +10,7 @@ use milena_protocol::DescribeClusterResponse;
 use super::{Script, millis, number};
 
 const SESSION_TIMEOUT: Duration = Duration::from_secs(9);
-const WAIT_MAX: Duration = Duration::from_secs(60);
+const WAIT_MAX: Duration = Duration::from_mins(1);
 
 fn broker(id: i32) -> Broker {
     Broker {

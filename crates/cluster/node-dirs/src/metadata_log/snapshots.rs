@@ -21,7 +21,7 @@ const DELETED: &str = ".checkpoint.deleted";
 const OFFSET_DIGITS: usize = 20;
 const EPOCH_DIGITS: usize = 10;
 /// Removed snapshots are deleted after this time, since they may still be read.
-const DELETE_DELAY: Duration = Duration::from_secs(60);
+const DELETE_DELAY: Duration = Duration::from_mins(1);
 
 /// The file name of a complete snapshot.
 pub fn snapshot_file_name(id: SnapshotId) -> String {

@@ -32,7 +32,7 @@ const FETCH_LEADER_FROM: i16 = 12;
 /// The first version of Fetch and FetchSnapshot whose response has the leader's address.
 const FETCH_ENDPOINTS_FROM: i16 = 17;
 /// The maximum time that a fetch waits for new records, regardless of the requested wait.
-const FETCH_WAIT_MAX: Duration = Duration::from_secs(60);
+const FETCH_WAIT_MAX: Duration = Duration::from_mins(1);
 
 /// A fetch that waits for new records.
 #[derive(Debug)]

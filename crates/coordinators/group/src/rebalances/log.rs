@@ -10,7 +10,7 @@ use milena_protocol::list_groups_response::Rebalance;
 
 use super::{Cause, truncated};
 
-const WINDOW: Duration = Duration::from_secs(60);
+const WINDOW: Duration = Duration::from_mins(1);
 /// For each group and reason, so that the joins of a deployment do not hide a timeout.
 const REASON_LINES_MAX: u32 = 30;
 const SHARD_LINES_MAX: u32 = 300;

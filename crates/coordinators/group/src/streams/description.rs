@@ -25,7 +25,7 @@ const SINK_NODE: i8 = 3;
 
 /// The initial backoff before the description is requested again. It doubles, up to an hour.
 const RETRY_BACKOFF: Duration = Duration::from_secs(30);
-const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(3600);
+const RETRY_BACKOFF_MAX: Duration = Duration::from_hours(1);
 
 impl StreamsGroups {
     /// Whether this member should send the description. It is requested from one member at a time.

@@ -13,7 +13,7 @@ use super::api::PartitionError;
 use crate::SharePartition;
 
 /// An attempt has to outlive the state that it deletes, so only its age removes it.
-const RETENTION: Duration = Duration::from_secs(24 * 3600);
+const RETENTION: Duration = Duration::from_hours(24);
 
 /// One attempt of a broker to change a share partition.
 #[derive(Clone, Copy, Debug)]

@@ -42,8 +42,8 @@ impl Default for ShareConfig {
         ShareConfig {
             updates_per_snapshot: 500,
             write_timeout: Duration::from_secs(5),
-            prune_interval: Duration::from_secs(300),
-            cold_snapshot_interval: Duration::from_secs(300),
+            prune_interval: Duration::from_mins(5),
+            cold_snapshot_interval: Duration::from_mins(5),
         }
     }
 }

@@ -19,7 +19,7 @@ use milena_testkit::{retained_memory, sweep_size};
 
 use crate::world::{MESSAGE_BYTES_MAX, Output, StateResponse, T, World};
 
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);
 
 fn rules() -> DeliveryRules {
     DeliveryRules {

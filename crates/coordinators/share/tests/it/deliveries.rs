@@ -541,9 +541,9 @@ fn acknowledge_all(
 fn delayed_records_do_not_hold_up_others() {
     let rules = DeliveryRules {
         delays: ReleaseDelays {
-            first: Duration::from_secs(3600),
+            first: Duration::from_hours(1),
             multiplier: 2.0,
-            max: Duration::from_secs(7200),
+            max: Duration::from_hours(2),
             not_before_max: Duration::ZERO,
         },
         ..DeliveryRules::default()

@@ -24,8 +24,8 @@ use crate::world::{Output, StateRequest, StateResponse, T, U, World};
 #[test]
 fn a_search_in_several_steps_keeps_the_oldest_snapshot() {
     let mut world = World::new(ShareConfig {
-        prune_interval: Duration::from_secs(60),
-        cold_snapshot_interval: Duration::from_secs(300),
+        prune_interval: Duration::from_mins(1),
+        cold_snapshot_interval: Duration::from_mins(5),
         ..ShareConfig::default()
     });
     world.elect();
@@ -61,8 +61,8 @@ fn transcripts() {
     check_each(".", || {
         let mut world = World::new(ShareConfig {
             updates_per_snapshot: 2,
-            prune_interval: Duration::from_secs(60),
-            cold_snapshot_interval: Duration::from_secs(300),
+            prune_interval: Duration::from_mins(1),
+            cold_snapshot_interval: Duration::from_mins(5),
             ..ShareConfig::default()
         });
         move |line: &str| {

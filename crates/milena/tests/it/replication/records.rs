@@ -39,7 +39,7 @@ impl Writer {
         while !self.is_stopped.load(Ordering::Acquire) {
             let records = batch((id.producer_id, id.producer_epoch), next, RECORDS_PER_BATCH);
             let request = produce(self.topic, self.partition, &records, -1);
-            let deadline = Instant::now() + Duration::from_secs(60);
+            let deadline = Instant::now() + Duration::from_mins(1);
             while !self.send(&mut wire, &request) {
                 let stuck = Instant::now() > deadline;
                 assert!(!stuck, "partition {} is stuck", self.partition);

@@ -71,7 +71,7 @@ const FAST_SCAN_KEYS: &[(&str, &str)] = &[("log.scan.interval.ms", "1000")];
 const EXPIRY: Duration = Duration::from_secs(150);
 const REMOVAL: Duration = Duration::from_secs(30);
 /// The interval between faults in a cluster.
-const FAULT_EVERY: Duration = Duration::from_secs(60);
+const FAULT_EVERY: Duration = Duration::from_mins(1);
 
 const WINDOW: Duration = Duration::from_secs(10);
 

@@ -13,7 +13,7 @@ use crate::oauth::settings::{Keys, millis, number};
 use crate::oauth::{HttpRequest, HttpResponse, OAuthError, Read, Refresher, Work};
 
 /// If the tickets last this much longer than expected, another process has run `kinit` in the meantime.
-const REPLACED_MARGIN: Duration = Duration::from_secs(60);
+const REPLACED_MARGIN: Duration = Duration::from_mins(1);
 
 /// Renews the tickets in one ticket cache.
 pub struct TicketRenewer {

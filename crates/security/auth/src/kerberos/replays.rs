@@ -9,7 +9,7 @@ use std::time::Duration;
 use milena_base::Instant;
 
 /// Kerberos accepts an authenticator that is up to five minutes old, or five minutes in the future.
-const ACCEPT_WINDOW: Duration = Duration::from_secs(10 * 60);
+const ACCEPT_WINDOW: Duration = Duration::from_mins(10);
 /// An authenticator is identified by its last bytes, which depend on all others.
 const FINGERPRINT_BYTES: usize = 16;
 

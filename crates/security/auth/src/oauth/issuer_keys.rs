@@ -15,7 +15,7 @@ use super::{HttpRequest, HttpResponse, Location, OAuthError, Read, Refresher, Tr
 use crate::SaslConfigError;
 
 /// Tokens with unknown key ids trigger at most one fetch in this time, so that clients cannot flood the issuer.
-const UNKNOWN_KEY_INTERVAL: Duration = Duration::from_secs(60);
+const UNKNOWN_KEY_INTERVAL: Duration = Duration::from_mins(1);
 /// How often a key file is checked for changes.
 const FILE_INTERVAL: Duration = Duration::from_secs(1);
 

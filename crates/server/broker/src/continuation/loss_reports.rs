@@ -26,7 +26,7 @@ const FILE_BYTES_MAX: u64 = 64 << 20;
 /// How long a loss stays in the list.
 const LISTED_MS: i64 = 30 * 24 * 3_600_000;
 /// How often old losses are removed, and a failed write is repeated.
-const UPKEEP_INTERVAL: Duration = Duration::from_secs(60);
+const UPKEEP_INTERVAL: Duration = Duration::from_mins(1);
 
 /// The file with the list.
 pub(super) struct LossCheckpoint {

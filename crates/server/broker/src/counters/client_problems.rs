@@ -13,9 +13,9 @@ use milena_protocol::ApiKey;
 use milena_protocol::describe_log_dirs_response::ClientProblem;
 
 /// How long an entry is reported after its last case.
-const RECENT: Duration = Duration::from_secs(15 * 60);
+const RECENT: Duration = Duration::from_mins(15);
 /// Waiting dead letters are retried within this time.
-const DEAD_LETTERS_RETRIED: Duration = Duration::from_secs(60);
+const DEAD_LETTERS_RETRIED: Duration = Duration::from_mins(1);
 const ENTRIES_MAX: usize = 32;
 /// The longest name of a topic fits.
 const TEXT_BYTES_MAX: usize = 256;

@@ -9,9 +9,9 @@ use milena_base::Instant;
 use crate::dir_index::DirIndex;
 
 /// The window over which the fill rate is computed.
-const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+const DAY: Duration = Duration::from_hours(24);
 /// A shorter observation would extrapolate a single burst, or the time before retention first deletes a segment.
-const OBSERVATION_PERIOD_MIN: Duration = Duration::from_secs(6 * 60 * 60);
+const OBSERVATION_PERIOD_MIN: Duration = Duration::from_hours(6);
 
 /// Samples of free bytes by log directory index, oldest first.
 #[derive(Debug, Default)]

@@ -15,8 +15,8 @@ use milena_protocol::describe_log_dirs_response::RefusingPool;
 use super::machine::PoolUsage;
 
 /// A pool is reported until it has refused nothing for this long.
-const REPORTED_FOR: Duration = Duration::from_secs(300);
-const LOG_INTERVAL: Duration = Duration::from_secs(60);
+const REPORTED_FOR: Duration = Duration::from_mins(5);
+const LOG_INTERVAL: Duration = Duration::from_mins(1);
 
 /// What the names of a pool's holders are.
 #[derive(Clone, Copy, Debug)]

@@ -10,9 +10,9 @@ use milena_tiered::SegmentMetadata;
 use milena_tiered::plan::Backlog;
 
 /// An outage without a further failure for this long has ended, because nothing is being retried.
-const OUTAGE_IDLE_TIMEOUT: Duration = Duration::from_secs(900);
+const OUTAGE_IDLE_TIMEOUT: Duration = Duration::from_mins(15);
 /// The period that the throttle times cover.
-const THROTTLE_WINDOW: Duration = Duration::from_secs(60);
+const THROTTLE_WINDOW: Duration = Duration::from_mins(1);
 
 /// The state of a tiered partition that this broker leads, or whose deleted topic it cleans up.
 #[derive(Clone, Copy, Debug, Default)]

@@ -38,7 +38,7 @@ pub use scanner::Scanner;
 use segment_repairs::SegmentReport;
 
 /// The scan's rate suffices if a pass takes at most this long.
-const PASS_DURATION_MAX: Duration = Duration::from_secs(14 * 24 * 3600);
+const PASS_DURATION_MAX: Duration = Duration::from_hours(336);
 /// The number of a replica's findings that a response lists.
 const DESCRIBED_FINDINGS_MAX: usize = 10;
 

@@ -12,7 +12,7 @@ use milena_base::Instant;
 const READ_BYTES_MIN: u64 = 64 << 10;
 const PAUSE_FACTOR: u32 = 4;
 /// A read also appears slow if the process was suspended.
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+const PAUSE_MAX: Duration = Duration::from_mins(1);
 const SLOW_DIRECTORY_PAUSE: Duration = Duration::from_millis(500);
 
 pub(super) struct Pace {

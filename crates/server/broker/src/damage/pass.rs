@@ -22,8 +22,8 @@ const FILE_NAME: &str = "scan-progress.json";
 const FILE_BYTES_MAX: u64 = 4096;
 const VERSION: u32 = 1;
 /// After a start, the replicas need the disk to catch up.
-const START_DELAY: Duration = Duration::from_secs(60);
-const SAVE_INTERVAL: Duration = Duration::from_secs(60);
+const START_DELAY: Duration = Duration::from_mins(1);
+const SAVE_INTERVAL: Duration = Duration::from_mins(1);
 
 #[derive(Serialize, Deserialize)]
 struct ProgressFile {

@@ -12,7 +12,7 @@ use milena_base::{Instant, TopicIdPartition};
 use super::walk::Place;
 use crate::partitions::hosted::Hosted;
 
-const RECHECK_DELAY: Duration = Duration::from_secs(60);
+const RECHECK_DELAY: Duration = Duration::from_mins(1);
 
 #[derive(Default)]
 pub(super) struct Suspects {

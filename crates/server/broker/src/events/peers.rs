@@ -30,7 +30,7 @@ const PROBE_SETUP_TIMEOUT: Duration = Duration::from_secs(3);
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// The default of `connections.max.idle.ms`, which the peer may have even if this node does not.
-const PEER_IDLE_TIMEOUT: Duration = Duration::from_secs(600);
+const PEER_IDLE_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// The timeout of a [`probe_request`].
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -30,9 +30,9 @@ use crate::partitions::dir_calls::DirCaller;
 use leaders::LeaderQueries;
 
 /// Metrics are usually scraped at least once a minute. Sampling stops after three minutes without a scrape.
-const SCRAPE_IDLE_TIMEOUT: Duration = Duration::from_secs(180);
+const SCRAPE_IDLE_TIMEOUT: Duration = Duration::from_mins(3);
 const LAG_SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
-const HISTORY_IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+const HISTORY_IDLE_TIMEOUT: Duration = Duration::from_hours(24);
 /// A little less than a minute, so that each minute has a sample.
 const HISTORY_INTERVAL: Duration = Duration::from_secs(55);
 /// Sampling many offsets is slow, so the next sample is delayed by one second per this many offsets.

@@ -17,7 +17,7 @@ use milena_base::{BrokerId, Instant, Offset, Uuid};
 use milena_log::CleanStats;
 
 /// The longest wait for the confirmation of a high watermark.
-const CONFIRMATION_DELAY_MAX: Duration = Duration::from_secs(60);
+const CONFIRMATION_DELAY_MAX: Duration = Duration::from_mins(1);
 
 /// A replica's view of its partition at one moment.
 #[derive(Clone, Copy, Debug)]
@@ -102,7 +102,7 @@ mod tests {
                 metadata_offset: Some(Offset(metadata_offset)),
                 are_all_in_sync,
             };
-            held.observe(current, Duration::from_secs(86_400)).0
+            held.observe(current, Duration::from_hours(24)).0
         };
         assert_eq!(observe(0, 10, 1, true), 0);
         assert_eq!(observe(59, 20, 2, true), 0);

@@ -25,7 +25,7 @@ use crate::view::topics;
 const RECLAIM_SYNC_DELAY: Duration = Duration::from_millis(200);
 /// If the space has not appeared after this time, another process may have used it, and segments are dropped again.
 /// The time doubles while no record can be written, so files that are never freed cost only a few segments.
-const RECLAIM_TIMEOUT_MIN: Duration = Duration::from_secs(60);
+const RECLAIM_TIMEOUT_MIN: Duration = Duration::from_mins(1);
 
 /// The files that were removed from a log directory, and whose space has not appeared yet.
 #[derive(Debug, Default)]

@@ -12,11 +12,11 @@ use crate::events::peers::PeerChannel;
 use crate::view::View;
 
 /// For this long after a refusal, the peer gets no extra lanes.
-const EXTRA_LANES_BACKOFF: Duration = Duration::from_secs(600);
+const EXTRA_LANES_BACKOFF: Duration = Duration::from_mins(10);
 /// Shorter refusals end when the extra lanes close, or come from a process that is exiting.
 const REPORTED_AFTER: Duration = Duration::from_secs(3);
 /// A connection that is not attempted for this long is no longer needed.
-const EXPIRY: Duration = Duration::from_secs(60);
+const EXPIRY: Duration = Duration::from_mins(1);
 
 /// The consecutive refusals of one channel.
 struct Streak {

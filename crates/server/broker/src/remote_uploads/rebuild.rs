@@ -19,7 +19,7 @@ use crate::events::tiering::TieringEvent;
 
 const LISTINGS_MAX: usize = 4;
 /// A listing downloads every manifest, so a lasting gap is searched for rarely.
-const LISTING_BACKOFF_MAX: Duration = Duration::from_secs(6 * 3600);
+const LISTING_BACKOFF_MAX: Duration = Duration::from_hours(6);
 /// The records of this many segments are appended together, so that none stays an unfinished upload.
 const SEGMENTS_PER_WRITE: usize = 200;
 

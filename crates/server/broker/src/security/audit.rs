@@ -21,9 +21,9 @@ use crate::events::controller_call::ControllerCall;
 use crate::events::reply::{ConnectionId, Reply, ReplyTo};
 
 /// After this time without a response, the outcome of a request is logged as unknown.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
+const RESPONSE_TIMEOUT: Duration = Duration::from_mins(5);
 /// For this time after a commit without a membership, a later offset from the same connection is a consumer's progress.
-const PROGRESS_WINDOW: Duration = Duration::from_secs(60);
+const PROGRESS_WINDOW: Duration = Duration::from_mins(1);
 const COMMITS_MAX: usize = 100_000;
 
 /// With these errors, a change may have been written although it was not confirmed.

@@ -54,7 +54,7 @@ use crate::waiting::parked::{Parked, ParkedSlot, WaiterId, WatchKey};
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A condition that persists is logged at most this often per share partition.
-const WARN_INTERVAL: Duration = Duration::from_secs(60);
+const WARN_INTERVAL: Duration = Duration::from_mins(1);
 
 /// See [`LeaderInner::purge_threshold`].
 const PURGE_THRESHOLD_MIN: usize = 64;

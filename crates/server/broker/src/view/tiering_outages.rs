@@ -11,7 +11,7 @@ use tracing::{error, info, warn};
 use super::View;
 use crate::counters::tiering::{Outage, TieringActivity};
 
-const LOG_INTERVAL: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_mins(1);
 
 pub(crate) struct OutageReporter {
     view: Arc<View>,

@@ -155,5 +155,5 @@ fn lanes_leave_capacity_for_other_connections_and_only_lasting_refusals_are_repo
     assert!(is_reported(&mut node));
     refusals.on_link_opened(peer, PeerChannel::Fetch(0));
     assert!(!is_reported(&mut node));
-    assert_eq!(lanes(1200, node.now.mono + Duration::from_secs(600)), 100);
+    assert_eq!(lanes(1200, node.now.mono + Duration::from_mins(10)), 100);
 }

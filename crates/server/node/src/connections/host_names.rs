@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use crate::os::thread;
 
 /// After this time, the next connection triggers a new lookup.
-const CACHE_TTL: Duration = Duration::from_secs(60);
+const CACHE_TTL: Duration = Duration::from_mins(1);
 
 type ResolveFn = fn(&str) -> Vec<IpAddr>;
 

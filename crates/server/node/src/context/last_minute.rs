@@ -7,7 +7,7 @@ use std::time::Duration;
 use milena_base::Instant;
 use milena_broker::monitoring::ListenerTraffic;
 
-const WINDOW: Duration = Duration::from_secs(60);
+const WINDOW: Duration = Duration::from_mins(1);
 
 /// A sample of the totals since startup.
 #[derive(Clone, Debug, Default, PartialEq)]

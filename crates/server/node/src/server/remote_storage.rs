@@ -21,7 +21,7 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a failing store is probed, so that its recovery is noticed even if nothing else uses it.
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 /// How often a lasting failure is logged again.
-const REMINDER_INTERVAL: Duration = Duration::from_secs(300);
+const REMINDER_INTERVAL: Duration = Duration::from_mins(5);
 
 /// Returns `None` unless this node is a broker with tiered storage. No request is sent yet.
 pub fn open(

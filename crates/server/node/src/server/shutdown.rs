@@ -19,7 +19,7 @@ use crate::threads::mailbox_threads::RunningMailboxes;
 const POLL_INTERVAL: Duration = Duration::from_micros(500);
 /// A directory is given up if no log was closed in it for this long. One sync of its file system may have to write half
 /// a minute of records.
-const CLOSE_PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
+const CLOSE_PROGRESS_TIMEOUT: Duration = Duration::from_mins(1);
 /// The wait for a thread that has nothing to write.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -29,7 +29,7 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 const APPROVAL_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 const APPROVAL_HEARTBEATS: u32 = 2;
 /// The same while the broker has leaderships left to move, which takes longer in a large or busy cluster.
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(60);
+const HANDOVER_TIMEOUT: Duration = Duration::from_mins(1);
 const HANDOVER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Ends when a stopping broker should no longer wait for the controller's approval. If no controller responds at all,

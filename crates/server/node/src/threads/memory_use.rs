@@ -18,7 +18,7 @@ use crate::context::NodeContext;
 use crate::os::{platform, thread};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
-const LOG_INTERVAL: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_mins(1);
 
 #[derive(Default)]
 pub(super) struct MemoryUse {

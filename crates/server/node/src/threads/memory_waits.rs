@@ -9,7 +9,7 @@ use crate::context::NodeContext;
 
 /// Shorter waits are normal in a burst of large requests.
 const REPORTED_WAIT_MIN: Duration = Duration::from_secs(1);
-const LOG_INTERVAL: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_mins(1);
 
 #[derive(Default)]
 pub(super) struct MemoryWaits {

@@ -26,7 +26,7 @@ use crate::os::{host, limits};
 /// How long a node that does not need ZooKeeper waits for it, since it may have newer addresses of other nodes.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a new node waits for a cluster that it may join.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
+const JOIN_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long running nodes may need to reconnect to a restarted ZooKeeper and register their cluster again.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(4);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);

@@ -31,7 +31,7 @@ use upload::CloudUpload;
 const ATTEMPTS_MAX: u32 = 5;
 /// The first back-off. It doubles with each attempt, and up to half of it is added at random.
 const BACKOFF: Duration = Duration::from_millis(100);
-const CALL_TIMEOUT: Duration = Duration::from_secs(180);
+const CALL_TIMEOUT: Duration = Duration::from_mins(3);
 /// These are retried whatever their status is. The last three can be in the body of a response with status 200.
 const TRANSIENT_CODES: [&str; 6] = [
     "RequestTimeout",

@@ -15,5 +15,5 @@ fn the_panic_of_a_task_is_reported() {
     opened.on_panic(move || sender.send(()).unwrap());
     let runtime = opened.storage.runtime();
     runtime.spawn(Box::pin(async { panic!("a bug") }));
-    panics.recv_timeout(Duration::from_secs(60)).unwrap();
+    panics.recv_timeout(Duration::from_mins(1)).unwrap();
 }

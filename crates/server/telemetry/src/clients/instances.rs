@@ -13,7 +13,7 @@ use super::{Client, ClientSubscription, Push};
 /// The maximum number of instances. A new one evicts the instance that would expire next.
 const INSTANCES_MAX: usize = 16_384;
 /// An instance expires after three idle intervals, but no earlier than this.
-const EXPIRY_MIN: Duration = Duration::from_secs(60);
+const EXPIRY_MIN: Duration = Duration::from_mins(1);
 
 #[derive(Debug)]
 struct Instance {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use milena_base::Instant;
 
 /// How long wasted bytes stay charged.
-const WASTE_CHARGE_TIME: Duration = Duration::from_secs(60);
+const WASTE_CHARGE_TIME: Duration = Duration::from_mins(1);
 
 pub(super) struct Budget {
     bytes_max: usize,

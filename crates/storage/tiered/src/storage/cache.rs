@@ -27,7 +27,7 @@ const IDLE_LEASE: Duration = Duration::from_millis(250);
 /// How long bytes that a reader has received are protected, in case its response was no longer needed.
 pub(super) const DELIVERED_LEASE: Duration = Duration::from_millis(100);
 /// How long unused records stay in the cache.
-const RECORDS_TTL: Duration = Duration::from_secs(300);
+const RECORDS_TTL: Duration = Duration::from_mins(5);
 /// What an entry costs beside its bytes.
 const ENTRY_BYTES: usize = 512;
 /// The most that is copied to separate the unread end of an extent from the rest.

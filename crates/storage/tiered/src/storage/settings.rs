@@ -90,7 +90,7 @@ impl Default for ReadLimits {
             downloads_max: 10 * DOWNLOADS_PER_TASK,
             queued_max: 100 * DOWNLOADS_PER_TASK,
             index_bytes_max: 1 << 30,
-            index_ttl: Some(Duration::from_secs(900)),
+            index_ttl: Some(Duration::from_mins(15)),
         }
     }
 }

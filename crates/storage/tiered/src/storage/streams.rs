@@ -12,7 +12,7 @@ use super::read_ahead::Progress;
 /// A partition counts as being read for this long after a read.
 const ACTIVE_TIME: Duration = Duration::from_secs(10);
 /// A partition's cursors are kept for this long after a read.
-const RETAINED_TIME: Duration = Duration::from_secs(300);
+const RETAINED_TIME: Duration = Duration::from_mins(5);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 const CURSORS_MAX: usize = 32;
 

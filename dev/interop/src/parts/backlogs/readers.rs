@@ -17,7 +17,7 @@ use super::logs::{Kind, Shape};
 use crate::parts::{go, java, kafka_python, retriable, server, usage};
 
 /// A reader that prints no record for this long is stuck.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Client {

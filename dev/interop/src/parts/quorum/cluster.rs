@@ -13,7 +13,7 @@ use crate::parts::retriable;
 
 const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAABqQ";
 /// The timeout for every wait.
-const TIMEOUT: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_mins(3);
 const PAUSE: Duration = Duration::from_millis(150);
 const NODES_MAX: usize = 6;
 /// The feature levels that Kafka 4.3 supports.

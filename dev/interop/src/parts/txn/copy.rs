@@ -20,7 +20,7 @@ const ALL: [CopierKind; 3] = [
 const PARTITIONS: u64 = 4;
 /// About how long a transaction of the copier takes.
 const TRANSACTION_MS: u64 = 40;
-const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
+const WAIT_TIMEOUT: Duration = Duration::from_mins(5);
 
 #[derive(Clone, Copy)]
 struct Size {

@@ -16,7 +16,7 @@ transaction.abort.timed.out.transaction.cleanup.interval.ms=500
 broker.session.timeout.ms=1000
 broker.heartbeat.interval.ms=200
 ";
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Creates a node directory that is configured for transactions.
 pub fn configured_dir() -> Result<NodeDir, String> {

@@ -26,7 +26,7 @@ const TABLE_END: &str = "</tbody></table></div>";
 const LINK_BYTES_MAX: usize = 4000;
 const REPORT_INTERVAL: Duration = Duration::from_millis(500);
 /// The user may have left the page open.
-const TIMEOUT: Duration = Duration::from_secs(30 * 60);
+const TIMEOUT: Duration = Duration::from_mins(30);
 
 /// What is needed to repeat the page's search from other offsets.
 pub struct Resume {

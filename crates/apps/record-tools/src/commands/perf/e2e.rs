@@ -15,7 +15,7 @@ use milena_protocol::Str;
 use super::stats::percentile;
 use super::to_stop;
 
-const POLL_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_TIMEOUT: Duration = Duration::from_mins(1);
 
 pub const SPEC: Spec = Spec {
     about: "Measures end-to-end latency by producing and consuming one record at a time.",

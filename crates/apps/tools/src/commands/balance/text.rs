@@ -235,7 +235,7 @@ mod tests {
             bytes: 4 << 30,
             ..Progress::default()
         };
-        let minute = Duration::from_secs(60);
+        let minute = Duration::from_mins(1);
         assert_eq!(
             bar(&current, minute),
             "[                    ] 0 B of 4.0 GiB"

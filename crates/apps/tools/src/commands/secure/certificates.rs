@@ -15,7 +15,7 @@ use crate::shared::issuers;
 /// super user without a config change on the others.
 pub const NODE: &str = "kafka-node";
 
-const DAY: Duration = Duration::from_secs(86_400);
+const DAY: Duration = Duration::from_hours(24);
 const AUTHORITY_DAYS: u32 = 3_650;
 /// A node's certificate is valid for this many days, unless its CA expires earlier.
 const NODE_DAYS: u32 = 1_825;

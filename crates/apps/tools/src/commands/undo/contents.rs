@@ -14,7 +14,7 @@ use super::groups;
 use crate::shared::restoring::print_progress;
 
 /// The wait for the cluster ends after this long without progress.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_mins(1);
 /// A leader writes its note within this time after the deletion or the previous note, unless it has failed.
 const NOTE_DELAY_MS_MAX: i64 = 15_000;
 

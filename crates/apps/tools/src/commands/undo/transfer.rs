@@ -26,7 +26,7 @@ use crate::shared::restoring::PROGRESS_INTERVAL;
 const DISK_INTERVAL: Duration = Duration::from_millis(250);
 const DEADLINE_INTERVAL: Duration = Duration::from_secs(5);
 /// A throttled copy advances in steps, so a shorter time without progress does not show its rate.
-const STALL_TIME: Duration = Duration::from_secs(60);
+const STALL_TIME: Duration = Duration::from_mins(1);
 /// The copy pauses at the first share of a disk's margin, and continues at the second.
 const PAUSE_PERCENT: u64 = 100;
 const RESUME_PERCENT: u64 = 125;

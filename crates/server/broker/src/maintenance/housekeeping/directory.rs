@@ -40,7 +40,7 @@ const TOPIC_ID_WRITE_DELAY: Duration = Duration::from_secs(1);
 /// The delay before syncing the renames of deleted partitions, so that thousands can share one sync.
 const RENAME_SYNC_DELAY: Duration = Duration::from_millis(500);
 /// How often the free space of the log directories is sampled.
-const DISK_SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
+const DISK_SAMPLE_INTERVAL: Duration = Duration::from_mins(1);
 /// Up to this many new logs are synced individually. More are synced together.
 const INDIVIDUAL_SYNCS_MAX: usize = 32;
 /// The number of logs that one step visits or opens.

@@ -16,7 +16,7 @@ use crate::broker::Broker;
 
 /// Longer than it takes to find a new leader of the quorum.
 const FIRST_REPORT_DELAY: Duration = Duration::from_secs(15);
-const REPORT_INTERVAL: Duration = Duration::from_secs(60);
+const REPORT_INTERVAL: Duration = Duration::from_mins(1);
 
 pub(super) struct StallMonitor {
     broker: Broker,

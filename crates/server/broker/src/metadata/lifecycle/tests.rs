@@ -16,8 +16,8 @@ fn lifecycle() -> Lifecycle {
         log_dirs: Vec::new(),
         previous_broker_epoch: -1,
         heartbeat_interval: Duration::from_secs(2),
-        registration_timeout: Duration::from_secs(60),
-        startup_time_max: Duration::from_secs(600),
+        registration_timeout: Duration::from_mins(1),
+        startup_time_max: Duration::from_mins(10),
         dir_failure_timeout: Duration::from_secs(30),
     };
     let controller =
@@ -45,7 +45,7 @@ fn a_broker_halts_if_it_is_not_registered_in_time() {
     let now = Now::default();
     lifecycle.step(LifecycleEvent::ControllerReady, now, &mut out);
     out = Outbox::default();
-    assert!(lifecycle.deadline() <= now.mono + Duration::from_secs(60));
+    assert!(lifecycle.deadline() <= now.mono + Duration::from_mins(1));
     lifecycle.tick(Now::from_millis(59_000, 0), &mut out);
     assert!(
         !out.actions

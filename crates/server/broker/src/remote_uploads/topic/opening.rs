@@ -19,7 +19,7 @@ use crate::view::auto_create::creation_request_for;
 const CREATE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// A snapshot is written after this many records, which bounds the replay after a crash.
 const UNSAVED_RECORDS_MAX: usize = 50_000;
-const SAVE_INTERVAL_MIN: Duration = Duration::from_secs(60);
+const SAVE_INTERVAL_MIN: Duration = Duration::from_mins(1);
 
 #[derive(Debug, Default)]
 pub(super) struct TopicState {

@@ -24,7 +24,7 @@ use limits::{QuotaLimits, QuotaScope};
 /// The maximum number of clients tracked per kind of quota. Beyond it, the least recently used are evicted early.
 const CLIENTS_MAX: usize = 50_000;
 /// How long an unused bucket is kept, like Kafka's sensors.
-const BUCKET_EXPIRY: Duration = Duration::from_secs(3600);
+const BUCKET_EXPIRY: Duration = Duration::from_hours(1);
 
 /// Inter-node and authentication APIs, which are exempt from the request time quota.
 const TIME_QUOTA_EXEMPT_APIS: &[ApiKey] = &[

@@ -16,10 +16,10 @@ use super::{SessionStats, SharedSession, lock};
 use crate::stripes::Stripes;
 
 /// A session that has been idle for this long may be evicted.
-const EVICTABLE_AFTER: Duration = Duration::from_secs(120);
+const EVICTABLE_AFTER: Duration = Duration::from_mins(2);
 /// A session that has been idle for this long is closed. Its connection has also timed out by then
 /// (`connections.max.idle.ms`).
-const EXPIRED_AFTER: Duration = Duration::from_secs(600);
+const EXPIRED_AFTER: Duration = Duration::from_mins(10);
 
 /// The slots for followers, unless those for consumers are more or none. They suffice for 500 brokers with 16 fetchers.
 const FOLLOWER_SESSIONS_MAX: usize = 10_000;

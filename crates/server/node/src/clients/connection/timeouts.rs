@@ -15,7 +15,7 @@ use crate::connections::Traffic;
 use crate::tls::handshake::LOGIN_TIMEOUT;
 
 /// A duration longer than any node runs.
-const INFINITE_TIMEOUT: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
+const INFINITE_TIMEOUT: Duration = Duration::from_hours(262800);
 
 impl ClientPeer {
     /// `connections.max.idle.ms`, or `None` if it is negative.

@@ -100,7 +100,7 @@ fn check(limit: usize, scenario: fn(&Arc<NetworkThreads>)) {
         });
         pool::start(&threads).unwrap();
         scenario(&threads);
-        threads.pool.stop(Duration::from_secs(60));
+        threads.pool.stop(Duration::from_mins(1));
     };
     let scheduler = shuttle::scheduler::RandomScheduler::new_from_seed(1, SCHEDULES);
     shuttle::Runner::new(scheduler, shuttle::Config::new()).run(run);

@@ -158,7 +158,7 @@ impl Script {
         let retained = node.log.retention(self.expected_state.now, end)?;
         self.expected_state.start = node.log.log_start();
         node.pending_flushes.extend(retained.rolled);
-        let later = self.expected_state.now.mono + std::time::Duration::from_secs(3600);
+        let later = self.expected_state.now.mono + std::time::Duration::from_hours(1);
         for path in node.log.take_due_deletions(later) {
             self.disk.remove_file(&path)?;
         }
