@@ -438,6 +438,8 @@ pub(crate) async fn list(
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::configs::Value;
     use crate::marks::Position;
@@ -477,13 +479,13 @@ mod tests {
     fn a_topic_starts_only_if_it_is_empty_while_its_leaders_enforce_the_mark() {
         use MirrorState::{Marked, Started, Unmarked};
         assert_eq!(action(None, Unmarked, 0), Action::Mark);
-        assert!(matches!(action(None, Unmarked, 1), Action::Blocked(_)));
-        assert!(matches!(action(Some("a"), Unmarked, 0), Action::Wait(_)));
+        assert_matches!(action(None, Unmarked, 1), Action::Blocked(_));
+        assert_matches!(action(Some("a"), Unmarked, 0), Action::Wait(_));
         assert_eq!(action(Some("a"), Marked, 0), Action::Start);
         assert_eq!(action(Some("a"), Marked, 1), Action::Unmark);
         // Another mirror has started the topic since its configs were read.
         assert_eq!(action(Some("a"), Started, 1), Action::Start);
-        assert!(matches!(action(Some("b"), Marked, 0), Action::Blocked(_)));
+        assert_matches!(action(Some("b"), Marked, 0), Action::Blocked(_));
     }
 
     #[test]

@@ -349,6 +349,8 @@ fn normalized(path: &Path) -> PathBuf {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const ALL: &str = "config.providers=file,dir,env,secrets\n\
@@ -420,15 +422,12 @@ mod tests {
     fn a_missing_value_is_an_error() {
         use LookupError::*;
         let error = |text| lookup_error("", text);
-        assert!(matches!(error("${file:/s/a.properties:pin}"), MissingKey(_, key) if key == "pin"));
-        assert!(matches!(
-            error("${file:/s/b.properties:pw}"),
-            Unreadable(..)
-        ));
-        assert!(matches!(error("${file:pw}"), MissingPath));
-        assert!(matches!(error("${dir:/s:../s/key}"), NotAFileName(_)));
-        assert!(matches!(error("${env:HOST}"), MissingVariable(name) if name == "HOST"));
-        assert!(matches!(error("${env:/s:PORT}"), UnexpectedPath));
+        assert_matches!(error("${file:/s/a.properties:pin}"), MissingKey(_, key) if key == "pin");
+        assert_matches!(error("${file:/s/b.properties:pw}"), Unreadable(..));
+        assert_matches!(error("${file:pw}"), MissingPath);
+        assert_matches!(error("${dir:/s:../s/key}"), NotAFileName(_));
+        assert_matches!(error("${env:HOST}"), MissingVariable(name) if name == "HOST");
+        assert_matches!(error("${env:/s:PORT}"), UnexpectedPath);
     }
 
     #[test]
@@ -438,21 +437,18 @@ mod tests {
         let separator = "config.providers.secrets.param.separator=,";
         assert_eq!(value(separator, "${secrets:ca:*.cr?}").unwrap(), "NEW,OLD");
         let error = |text| lookup_error("", text);
-        assert!(matches!(
-            error("${secrets:ca:ca.key}"),
-            LookupError::MissingSecretKey
-        ));
-        assert!(matches!(
+        assert_matches!(error("${secrets:ca:ca.key}"), LookupError::MissingSecretKey);
+        assert_matches!(
             error("${secrets:other/ca:ca.crt}"),
             LookupError::UnreadableSecret(_)
-        ));
+        );
         for text in [
             "${secrets:../ca:k}",
             "${secrets:a/b/c:k}",
             "${secrets:ca?x:k}",
             "${secrets:k}",
         ] {
-            assert!(matches!(error(text), LookupError::NotASecretName), "{text}");
+            assert_matches!(error(text), LookupError::NotASecretName, "{text}");
         }
     }
 
@@ -489,14 +485,8 @@ mod tests {
         let limits = "config.providers.dir.param.allowed.paths=/s/open,/t\n\
             config.providers.env.param.allowlist.pattern=P.R\n";
         let error = |text| lookup_error(limits, text);
-        assert!(matches!(
-            error("${dir:/s/open/..:key}"),
-            LookupError::PathNotAllowed
-        ));
-        assert!(matches!(
-            error("${env:PORT}"),
-            LookupError::VariableNotAllowed
-        ));
+        assert_matches!(error("${dir:/s/open/..:key}"), LookupError::PathNotAllowed);
+        assert_matches!(error("${env:PORT}"), LookupError::VariableNotAllowed);
         let limits = "config.providers.dir.param.allowed.paths=/s\n";
         assert_eq!(value(limits, "${dir:/s/../s:key}").unwrap(), "whole\n");
     }
@@ -504,10 +494,11 @@ mod tests {
     #[test]
     fn a_provider_needs_one_of_kafkas_classes() {
         let error = resolve("config.providers=v\nconfig.providers.v.class=com.x.Vault");
-        assert!(
-            matches!(error, Err(ProviderError::UnsupportedClass { class, .. }) if class == "com.x.Vault")
+        assert_matches!(
+            error,
+            Err(ProviderError::UnsupportedClass { class, .. }) if class == "com.x.Vault"
         );
         let error = resolve("config.providers=v");
-        assert!(matches!(error, Err(ProviderError::MissingClass(name)) if name == "v"));
+        assert_matches!(error, Err(ProviderError::MissingClass(name)) if name == "v");
     }
 }

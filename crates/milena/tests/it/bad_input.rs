@@ -4,6 +4,7 @@
 mod examples;
 mod strings;
 
+use std::assert_matches;
 use std::time::Duration;
 
 use milena_base::{ErrorCode, Prng};
@@ -294,8 +295,9 @@ fn frames_beyond_the_limit_are_not_waited_for() {
     eager.send_raw(&queued.repeat(500));
     for at in 0..500 {
         let outcome = eager.outcome(RESPONSE_TIMEOUT);
-        assert!(
-            matches!(outcome, Outcome::Response(_)),
+        assert_matches!(
+            outcome,
+            Outcome::Response(_),
             "the answer {at}: {outcome:?}"
         );
     }

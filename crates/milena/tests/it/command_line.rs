@@ -1,5 +1,6 @@
 //! Every command that `milena --help` lists has a help, and rejects an argument that it does not know.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
@@ -103,8 +104,9 @@ fn every_command_rejects_an_unknown_argument() {
     for name in commands() {
         for argument in ["--no-such-option", "--no-such-option=1"] {
             let (status, output) = run(&format!("{name} {argument}"));
-            assert!(
-                matches!(status, Some(1 | 2)),
+            assert_matches!(
+                status,
+                Some(1 | 2),
                 "{name} {argument}: {status:?} {output}"
             );
         }
@@ -123,7 +125,7 @@ fn every_command_rejects_an_unknown_argument() {
         "replay --topic a surplus",
     ] {
         let (status, output) = run(line);
-        assert!(matches!(status, Some(1 | 2)), "{line}: {status:?}");
+        assert_matches!(status, Some(1 | 2), "{line}: {status:?}");
         assert!(output.contains("surplus"), "{line}: {output}");
     }
 }

@@ -1,5 +1,6 @@
 //! What the commands of daily work accept and explain: addresses, times, new groups and late groups.
 
+use std::assert_matches;
 use std::fs;
 
 use milena_protocol::ConsumerGroupHeartbeatRequest;
@@ -107,10 +108,7 @@ fn a_refused_time_or_duration_gets_an_example() {
     for (line, example) in cases {
         let (_, _, errors) = run(&node, &line);
         let hints = Vec::from_iter(errors.lines().filter(|line| line.starts_with("Hint: ")));
-        assert!(
-            matches!(hints[..], [hint] if hint.contains(example)),
-            "{line}: {errors}"
-        );
+        assert_matches!(hints[..], [hint] if hint.contains(example), "{line}: {errors}");
     }
 }
 

@@ -1,5 +1,7 @@
 //! Tests the request log and the log of rejected batches.
 
+use std::assert_matches;
+
 use milena_records::Codec;
 
 use crate::node::NodeDir;
@@ -55,8 +57,9 @@ fn requests_and_rejections_are_logged_without_records_or_secrets() {
         0
     );
     let rejections: Vec<&str> = lines("rejected a batch").collect();
-    assert!(
-        matches!(rejections[..], [line] if line.contains("partition=t-0 error=MESSAGE_TOO_LARGE")),
+    assert_matches!(
+        rejections[..],
+        [line] if line.contains("partition=t-0 error=MESSAGE_TOO_LARGE"),
         "{log}"
     );
 }

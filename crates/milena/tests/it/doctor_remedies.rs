@@ -1,5 +1,6 @@
 //! More findings of `milena doctor` on real nodes, each with its remedy: moves, replicas, disks and properties files.
 
+use std::assert_matches;
 use std::fs;
 use std::net::TcpListener;
 
@@ -229,9 +230,9 @@ fn mistakes_in_a_properties_file_are_found_until_they_are_corrected() {
     ] {
         node_dir.properties.set(key, value);
         let (findings, _) = doctor(&[&properties_file(&node_dir)]);
-        assert!(
-            matches!(&findings[..], [only] if only.text.starts_with(text) && only.remedy.contains(remedy)),
-            "{findings:?}"
+        assert_matches!(
+            &findings[..],
+            [only] if only.text.starts_with(text) && only.remedy.contains(remedy)
         );
         node_dir.properties = correct.clone();
         assert!(doctor(&[&properties_file(&node_dir)]).0.is_empty());

@@ -1,5 +1,6 @@
 //! Tests the effect of individual server and topic configuration keys.
 
+use std::assert_matches;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -262,7 +263,7 @@ fn the_only_listener_has_the_limit_too() {
     let timeout = Duration::from_millis(300);
     assert_eq!(second.outcome(timeout), Outcome::TimedOut);
     drop(first);
-    assert!(matches!(second.outcome(WAIT_TIMEOUT), Outcome::Response(_)));
+    assert_matches!(second.outcome(WAIT_TIMEOUT), Outcome::Response(_));
 }
 
 /// A client that stops within a request of the largest size blocks only others of that size.
@@ -290,16 +291,13 @@ fn queued_requests_are_limited_to_queued_max_request_bytes() {
         &produce("t", batch(&[&[b'x'; 50_000]], now_ms(), Codec::NONE), 1),
         9,
     );
-    assert!(matches!(small.outcome(WAIT_TIMEOUT), Outcome::Response(_)));
+    assert_matches!(small.outcome(WAIT_TIMEOUT), Outcome::Response(_));
     node_dir.wait_for_log("large requests have waited for memory");
     let findings = crate::doctor::doctor(&["--bootstrap-server", &node.address]).0;
     let is_about_memory = |it: &crate::doctor::Finding| it.text.contains("waited for memory");
     assert!(findings.iter().any(is_about_memory), "{findings:?}");
     drop(silent);
-    assert!(matches!(
-        waiting.outcome(WAIT_TIMEOUT),
-        Outcome::Response(_)
-    ));
+    assert_matches!(waiting.outcome(WAIT_TIMEOUT), Outcome::Response(_));
     node.stop();
 }
 

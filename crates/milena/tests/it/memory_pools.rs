@@ -1,5 +1,7 @@
 //! Fills the pools of a node with a small budget, and sees another client served meanwhile.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use milena_base::ErrorCode;
 use milena_protocol::fetch_request::{FetchPartition, FetchTopic};
@@ -180,12 +182,9 @@ fn a_large_response_is_dropped_while_far_too_many_are_unread() {
 
     second.send(&request, 8);
     node_dir.wait_for_log("there is no memory for a large response");
-    assert!(matches!(second.outcome(RESPONSE_TIMEOUT), Outcome::Closed));
+    assert_matches!(second.outcome(RESPONSE_TIMEOUT), Outcome::Closed);
     assert_large_record_is_accepted(&node);
-    assert!(matches!(
-        first.outcome(RESPONSE_TIMEOUT),
-        Outcome::Response(_)
-    ));
+    assert_matches!(first.outcome(RESPONSE_TIMEOUT), Outcome::Response(_));
     wait_until_queued(0.0);
 }
 

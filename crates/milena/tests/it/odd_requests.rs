@@ -1,5 +1,7 @@
 //! Tests that unusual requests get the same responses as from Apache Kafka 4.4.0.
 
+use std::assert_matches;
+
 use milena_base::{ErrorCode, Uuid};
 use milena_connection::call;
 use milena_protocol::alter_configs_request::AlterConfigsResource;
@@ -219,6 +221,6 @@ fn a_response_does_not_wait_for_the_rest_of_the_next_request() {
             responses += 1;
         }
     }
-    assert!(matches!(wire.outcome(RESPONSE_TIMEOUT), Outcome::Closed));
+    assert_matches!(wire.outcome(RESPONSE_TIMEOUT), Outcome::Closed);
     assert_eq!(Wire::connect(&node.address).log_end("t"), 6);
 }

@@ -1,5 +1,6 @@
 //! Tests the node's own telemetry. The interop parts `librdkafka` and `telemetry` test that of its clients.
 
+use std::assert_matches;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Command;
@@ -29,10 +30,7 @@ fn java_only_settings_get_one_warning_each_in_a_json_log() {
     for text in ["JMX_PORT=9999 opens no port", REPORTER] {
         let mentions = |line: &&Value| line["message"].as_str().unwrap_or_default().contains(text);
         let found: Vec<&Value> = lines.iter().filter(mentions).collect();
-        assert!(
-            matches!(found[..], [line] if line["level"] == "WARN"),
-            "{text}: {log}"
-        );
+        assert_matches!(found[..], [line] if line["level"] == "WARN", "{text}: {log}");
     }
 }
 

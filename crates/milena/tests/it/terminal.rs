@@ -1,5 +1,6 @@
 //! Tests tools on a terminal and with a closed output pipe.
 
+use std::assert_matches;
 use std::fs::File;
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -72,7 +73,7 @@ fn the_server_prints_only_its_log_and_the_ready_line() {
     let (log, _) = before.rsplit_once('\n').expect("it has logged its start");
     for line in log.lines() {
         let level = line.split_whitespace().nth(1);
-        assert!(matches!(level, Some("INFO" | "WARN")), "{line}");
+        assert_matches!(level, Some("INFO" | "WARN"), "{line}");
     }
 }
 

@@ -4,6 +4,7 @@
 //! The first line of each of the tutorial's code blocks names a terminal, or a page of the console. A new command in a
 //! busy terminal is preceded by Ctrl-C. White space is ignored, and `…` stands for any text.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -153,7 +154,7 @@ fn the_readme_leads_from_a_checkout_to_a_record() {
     let diagnosis = format!("{doctor} --bootstrap-server localhost:{port}");
     until("the doctor's summary", || {
         let mut terminal = start(&diagnosis).terminal;
-        assert!(matches!(terminal.status().code(), Some(0 | 1)));
+        assert_matches!(terminal.status().code(), Some(0 | 1));
         shows(&terminal.screen(), "… (checked 1 broker and …").then_some(())
     });
     server.finish("");

@@ -1,5 +1,7 @@
 //! Failures that clients may never report reach the log, the metrics or the doctor.
 
+use std::assert_matches;
+
 use milena_base::{ErrorCode, Uuid};
 use milena_protocol::join_group_request::JoinGroupRequestProtocol;
 use milena_protocol::metadata_request::MetadataRequestTopic;
@@ -100,10 +102,7 @@ fn a_failed_automatic_creation_is_logged_once() {
     }
     node_dir.wait_for_log("is not created automatically");
     let logged = lines(&node_dir, "is not created automatically");
-    assert!(
-        matches!(&logged[..], [line] if line.contains("app.logs")),
-        "{logged:?}"
-    );
+    assert_matches!(&logged[..], [line] if line.contains("app.logs"));
 }
 
 #[test]

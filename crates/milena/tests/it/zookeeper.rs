@@ -3,6 +3,7 @@
 mod interruptions;
 mod restarts;
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -345,7 +346,7 @@ fn a_new_cluster_begins_with_the_scram_users_of_its_file() {
     let node = node_dir.start();
     let all = DescribeUserScramCredentialsRequest { users: None };
     let users = Wire::connect(&node.address).call(&all, 0).results;
-    assert!(matches!(&users[..], [alice] if alice.user == *"alice"));
+    assert_matches!(&users[..], [alice] if alice.user == *"alice");
     assert!(!node_dir.log().contains("sesame") && !node_dir.log().contains("obsolete keys"));
     assert!(!node_dir.log().contains("ignoring a stored"));
 }

@@ -155,6 +155,8 @@ impl Request {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn request(method: Method) -> Request {
@@ -170,10 +172,7 @@ mod tests {
         assert_eq!(redirect("/new"), Ok(()));
         assert_eq!(redirect("https://b/keys/"), Err(RedirectError::NotAllowed));
         assert_eq!(redirect("http://a/keys"), Err(RedirectError::Downgrade));
-        assert!(matches!(
-            redirect("//b/keys"),
-            Err(RedirectError::InvalidUrl(_))
-        ));
+        assert_matches!(redirect("//b/keys"), Err(RedirectError::InvalidUrl(_)));
     }
 
     #[test]
@@ -191,6 +190,6 @@ mod tests {
     fn an_invalid_header_is_reported_without_its_value() {
         let mut request = request(Method::GET).secret_header("api-key", "sesame\r\nX: y");
         let error = request.message().err().unwrap();
-        assert!(matches!(&error, Error::InvalidRequest(reason) if !reason.contains("sesame")));
+        assert_matches!(&error, Error::InvalidRequest(reason) if !reason.contains("sesame"));
     }
 }

@@ -129,6 +129,8 @@ fn expand(replacement: &str, found: &Captures<'_>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -173,14 +175,8 @@ mod tests {
             assert_eq!(error(text), Some(Error::InvalidRule(text.into())));
         }
         for text in ["DEFAULT DEFAULT", "RULE:a/b/X"] {
-            assert!(
-                matches!(error(text), Some(Error::MissingComma(_))),
-                "{text}"
-            );
+            assert_matches!(error(text), Some(Error::MissingComma(_)), "{text}");
         }
-        assert!(matches!(
-            error("RULE:(/b/"),
-            Some(Error::InvalidPattern { .. })
-        ));
+        assert_matches!(error("RULE:(/b/"), Some(Error::InvalidPattern { .. }));
     }
 }

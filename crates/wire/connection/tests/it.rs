@@ -1,5 +1,6 @@
 //! Tests the server side of a connection at the wire level.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
@@ -107,13 +108,10 @@ fn offsets_are_listed_only_after_an_earlier_fetch_is_complete() {
     let fetch = next_request(&mut connection).unwrap();
     connection.set_reply(fetch.sequence, Reply::Parked);
     assert!(next_request(&mut connection).is_none());
-    assert!(matches!(connection.next_step(), NextConnectionStep::Wait));
+    assert_matches!(connection.next_step(), NextConnectionStep::Wait);
 
     connection.complete(fetch.sequence, None);
-    assert!(matches!(
-        connection.next_step(),
-        NextConnectionStep::Execute
-    ));
+    assert_matches!(connection.next_step(), NextConnectionStep::Execute);
     assert_eq!(
         next_request(&mut connection).unwrap().api,
         ApiKey::ListOffsets
@@ -177,8 +175,9 @@ fn a_truncated_header_is_rejected() {
         connection.read_buffer().put_slice(&header[..length]);
         assert!(next_request(&mut connection).is_none());
         let close_reason = connection.close_reason();
-        assert!(
-            matches!(close_reason, Some(ProtocolError::Header(_))),
+        assert_matches!(
+            close_reason,
+            Some(ProtocolError::Header(_)),
             "{length}: {close_reason:?}"
         );
     }

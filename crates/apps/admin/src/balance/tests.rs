@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -191,10 +192,10 @@ fn only_our_throttles_are_removed() {
 fn a_part_that_is_unknown_is_not_taken_for_empty() {
     let mut snapshot = cluster(3, &[&[1, 2]]);
     broker(&mut snapshot, 3).log_dirs = Err(Error::NotKnown("timeout".into()));
-    assert!(matches!(
+    assert_matches!(
         propose(&state(&snapshot), &Goal::Balance, None),
         Err(Failure::Incomplete { .. })
-    ));
+    );
     assert_eq!(
         propose(&state(&snapshot), &Goal::Drain(BrokerId(2)), None)
             .unwrap()
@@ -203,10 +204,7 @@ fn a_part_that_is_unknown_is_not_taken_for_empty() {
         1
     );
     snapshot.reassignments = Err(Error::NotKnown("no controller".into()));
-    assert!(matches!(
-        State::new(snapshot),
-        Err(Failure::Incomplete { .. })
-    ));
+    assert_matches!(State::new(snapshot), Err(Failure::Incomplete { .. }));
 }
 
 #[test]
@@ -340,10 +338,10 @@ fn on_join_fills_a_new_broker_of_a_healthy_cluster() {
     assert_eq!(on_join(&joined), Decision::Run(Goal::Balance));
     let mut lagging = joined.clone();
     partition(&mut lagging, 0).isr.pop();
-    assert!(matches!(on_join(&lagging), Decision::Hold(_)));
+    assert_matches!(on_join(&lagging), Decision::Hold(_));
     let mut busy = joined.clone();
     reassign(&mut busy, 3);
-    assert!(matches!(on_join(&busy), Decision::Hold(_)));
+    assert_matches!(on_join(&busy), Decision::Hold(_));
     let mut draining = joined;
     set(
         &mut broker(&mut draining, 3).configs,
@@ -379,23 +377,20 @@ fn continuous_replaces_one_lost_broker_and_never_several() {
     fence(&mut snapshot, 2);
     partition(&mut snapshot, 1).leader = Some(BrokerId(3));
     partition(&mut snapshot, 2).leader = None;
-    assert!(matches!(
+    assert_matches!(
         decision(&snapshot, Mode::Continuous, HOUR / 2),
         Decision::Hold(_)
-    ));
-    assert!(matches!(
-        decision(&snapshot, Mode::OnJoin, HOUR),
-        Decision::Hold(_)
-    ));
+    );
+    assert_matches!(decision(&snapshot, Mode::OnJoin, HOUR), Decision::Hold(_));
     assert_eq!(
         decision(&snapshot, Mode::Continuous, HOUR),
         Decision::Run(Goal::Replace(BrokerId(2)))
     );
     fence(&mut snapshot, 3);
-    assert!(matches!(
+    assert_matches!(
         decision(&snapshot, Mode::Continuous, HOUR),
         Decision::Hold(_)
-    ));
+    );
 }
 
 #[test]
@@ -410,10 +405,10 @@ fn tags_of_a_later_version_are_refused() {
     set_default(&mut later_rate, DIR_RATE, "00001000");
     set_list(&mut snapshot, LEADER_REPLICAS, "0:1,00007:3");
     for later in [later_rate, snapshot] {
-        assert!(matches!(
+        assert_matches!(
             State::new(later),
             Err(Failure::LaterTags { version: 2, .. })
-        ));
+        );
     }
 }
 
@@ -514,10 +509,10 @@ fn the_copy_of_another_client_counts_against_the_free_space() {
     dirs(&mut snapshot, 3)[0].usable_bytes = Some(2 * GIB);
     assert_eq!(verdicts(&snapshot, &moves[1..], GIB), [Verdict::Start]);
     reassign(&mut snapshot, 3);
-    assert!(matches!(
+    assert_matches!(
         verdicts(&snapshot, &moves[1..], GIB)[0],
         Verdict::Refused(_)
-    ));
+    );
 }
 
 #[test]

@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use milena_client::groups::Lag;
 
 use super::*;
@@ -95,10 +97,7 @@ fn report(groups: &LateGroups, settling: &[&str]) -> Report {
 #[track_caller]
 fn assert_finding(groups: &LateGroups, level: Level, text: &str) {
     let findings = report(groups, &[]).findings;
-    assert!(
-        matches!(&findings[..], [it] if it.level == level && it.message.contains(text)),
-        "{findings:?}"
-    );
+    assert_matches!(&findings[..], [it] if it.level == level && it.message.contains(text));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The records of `_schemas`: their format, other registries' records, and compaction.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 
 use milena_base::Prng;
@@ -84,10 +85,7 @@ fn reads_what_other_registries_wrote() {
         replay(5, r#"{"keytype":"ASSOC"}"#, "{}"),
         Err(Skipped::UnknownType("ASSOC".into()))
     );
-    assert!(matches!(
-        replay(6, karapace, "{"),
-        Err(Skipped::Malformed(_))
-    ));
+    assert_matches!(replay(6, karapace, "{"), Err(Skipped::Malformed(_)));
     registry.check(
         r#"
         GET /config => {"compatibilityLevel":"NONE"}

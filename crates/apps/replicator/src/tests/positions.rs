@@ -1,5 +1,7 @@
 //! The position in the source: gaps, and the cuts of group offsets.
 
+use std::assert_matches;
+
 use super::*;
 
 fn key() -> TopicPartition {
@@ -37,10 +39,7 @@ fn a_partition_continues_after_deleted_offsets_only_if_the_gap_is_accepted() {
             assert_eq!(starts, [None, Some(3)]);
         } else {
             assert_eq!(world.targets[0].text(), "0a ");
-            assert!(matches!(
-                progress.state,
-                State::Stopped(StopReason::Overtaken { .. })
-            ));
+            assert_matches!(progress.state, State::Stopped(StopReason::Overtaken { .. }));
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Avro. The interop part `avro` compares many more schemas with Java.
 
+use std::assert_matches;
+
 use milena_schemas::Format::Avro;
 use milena_schemas::{Budget, Dependency, Error, Limit, Schema};
 
@@ -106,10 +108,10 @@ fn hostile_records_hit_a_limit() {
         nulls.decode(&huge),
         Err(Error::Limit(Limit::ConversionSteps))
     );
-    assert!(matches!(
+    assert_matches!(
         parse(Avro, r#""string""#).decode(&huge),
         Err(Error::Data(_))
-    ));
+    );
     let endless = parse(
         Avro,
         r#"{"type":"record","name":"R","fields":[{"name":"r","type":"R"}]}"#,

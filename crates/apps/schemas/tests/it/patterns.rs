@@ -1,5 +1,7 @@
 //! The regular expressions of JSON Schema.
 
+use std::assert_matches;
+
 use milena_base::Prng;
 use milena_schemas::json::Json;
 use milena_schemas::{Error, Format, Limit, Schema};
@@ -79,8 +81,5 @@ fn the_work_is_bounded_and_nothing_is_guessed() {
     assert_eq!(matches(&schema("^(?=(a+)+b)"), &text), Ok(false));
     let huge = matches(&schema("((a{999}){999}){999}"), &text);
     assert_eq!(huge, Err(Error::Limit(Limit::ConversionSteps)));
-    assert!(matches!(
-        matches(&schema(r"(a)\1"), "aa"),
-        Err(Error::Invalid(_))
-    ));
+    assert_matches!(matches(&schema(r"(a)\1"), "aa"), Err(Error::Invalid(_)));
 }

@@ -1,5 +1,7 @@
 //! Protobuf.
 
+use std::assert_matches;
+
 use milena_schemas::Format::Protobuf;
 use milena_schemas::{Dependency, Error, Limit, Schema};
 
@@ -158,7 +160,7 @@ fn rejects_invalid_files() {
             &format!("syntax = \"proto3\"; message M {{ {body} }}"),
             &[],
         );
-        assert!(matches!(result, Err(Error::Invalid(_))), "{body}");
+        assert_matches!(result, Err(Error::Invalid(_)), "{body}");
     }
 }
 
@@ -233,7 +235,7 @@ fn message_indexes_select_the_message() {
         assert_eq!(schema.encode(json, message).unwrap(), bytes);
         assert_eq!(schema.decode(bytes).unwrap(), json);
     }
-    assert!(matches!(schema.decode(&[2, 8]), Err(Error::Data(_))));
+    assert_matches!(schema.decode(&[2, 8]), Err(Error::Data(_)));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod synthetic;
 
+use std::assert_matches;
 use std::collections::{BTreeMap, BTreeSet};
 
 use milena_balancer::{
@@ -378,14 +379,14 @@ fn a_partition_that_cannot_move_is_skipped_and_the_others_move() {
         ..drain(&[0])
     };
     let partial = plan(&cluster, &request).unwrap();
-    assert!(matches!(
+    assert_matches!(
         Vec::from_iter(partial.skipped.values())[..],
         [
             PlanError::NoLeader { .. },
             PlanError::NoCapacity { .. },
             PlanError::TooFewBrokers { .. }
         ]
-    ));
+    );
     assert_eq!(
         (partial.moves.len(), partial.brokers[0].after.replicas),
         (57, 3)
@@ -443,32 +444,32 @@ fn an_impossible_request_names_its_obstacle() {
         error_of(&cluster, set_factor("absent", 2)),
         PlanError::UnknownTopic("absent".into())
     );
-    assert!(matches!(
+    assert_matches!(
         error_of(&cluster, drain(&[0, 1])),
         PlanError::TooFewBrokers {
             needed: 3,
             available: 2,
             ..
         }
-    ));
-    assert!(matches!(
+    );
+    assert_matches!(
         error_of(&cluster, set_factor("topic-0", 0)),
         PlanError::BelowMinInsyncReplicas { .. }
-    ));
+    );
     cluster.topics[0].min_insync_replicas = 2;
-    assert!(matches!(
+    assert_matches!(
         error_of(&cluster, set_factor("topic-0", 1)),
         PlanError::BelowMinInsyncReplicas { minimum: 2, .. }
-    ));
+    );
     cluster.brokers[3].capacity_bytes = Some(MIB);
-    assert!(matches!(
+    assert_matches!(
         error_of(&cluster, drain(&[0])),
         PlanError::NoCapacity { .. }
-    ));
+    );
     cluster.brokers[3].capacity_bytes = None;
     cluster.topics[0].partitions[0].leader = None;
-    assert!(matches!(
+    assert_matches!(
         error_of(&cluster, drain(&[0])),
         PlanError::NoLeader { partition: 0, .. }
-    ));
+    );
 }

@@ -1,5 +1,6 @@
 //! Tests of the metadata log: restarts, segment rolls, snapshots, retention and corruption.
 
+use std::assert_matches;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -185,7 +186,7 @@ fn a_full_disk_is_not_fatal() {
     sim.set_quota(Some(1));
     let big: Vec<Bytes> = (0..200).map(value).collect();
     let result = replica.append(&big, at(1));
-    assert!(matches!(result, Err(AppendError::Full(_))), "{result:?}");
+    assert_matches!(result, Err(AppendError::Full(_)));
     sim.set_quota(None);
     replica.append(&[value(1)], at(2)).unwrap();
     let values = replica.values().unwrap();

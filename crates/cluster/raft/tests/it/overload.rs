@@ -1,5 +1,7 @@
 //! Elections on a machine so slow that every new leader is unresponsive for longer than the configured timeouts.
 
+use std::assert_matches;
+
 use crate::world::World;
 
 /// Waits for a leader, isolates it for this many seconds, and returns whether it still leads afterwards.
@@ -27,7 +29,7 @@ fn timeouts_grow_until_a_slow_leader_survives_and_shrink_again() {
         world.command(line);
     }
     let deposed = (0..8).position(|_| survives_stall(&mut world, 7));
-    assert!(matches!(deposed, Some(3..)), "{deposed:?}");
+    assert_matches!(deposed, Some(3..));
     world.command("run 70s");
     assert!(!survives_stall(&mut world, 7));
 }

@@ -1,6 +1,7 @@
 //! Tests founding and joining with simulated disks and a simulated ZooKeeper. A process may crash at any request or
 //! disk write, and other nodes may interleave.
 
+use std::assert_matches;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -96,8 +97,9 @@ impl Machine {
             is_applied,
         };
         let result = self.boot(&mut crashing);
-        assert!(
-            matches!(result, Err(MembershipError::ZooKeeper(_))),
+        assert_matches!(
+            result,
+            Err(MembershipError::ZooKeeper(_)),
             "{nth}: {result:?}"
         );
         self.disk.kill();
@@ -313,9 +315,9 @@ fn a_new_node_skips_used_ids_after_zookeeper_has_lost_its_data() {
     machines[1].run(&zookeeper);
     let new_node = Machine::new(4);
     let early = new_node.boot(&mut SimClient::new(&zookeeper));
-    assert!(
-        matches!(&early, Err(MembershipError::Retriable(reason)) if reason.contains("list of broker ids")),
-        "{early:?}"
+    assert_matches!(
+        &early,
+        Err(MembershipError::Retriable(reason)) if reason.contains("list of broker ids")
     );
     let with_id = Machine {
         extra_properties: "broker.id=1004\n",
@@ -361,9 +363,9 @@ fn node_ids_are_unique() {
         BrokerId(7)
     );
     let result = with_id(2).boot(&mut SimClient::new(&zookeeper));
-    assert!(
-        matches!(&result, Err(MembershipError::Retriable(reason)) if reason.contains("broker.id")),
-        "{result:?}"
+    assert_matches!(
+        &result,
+        Err(MembershipError::Retriable(reason)) if reason.contains("broker.id")
     );
     // A restarted node replaces the registration of its previous session.
     first.disk.kill();
@@ -383,10 +385,7 @@ fn a_cluster_with_lost_disks_is_replaced_on_operator_request() {
     let new_node = Machine::new(2);
     let result = new_node.boot(&mut SimClient::new(&zookeeper));
     let remedy = format!("zookeeper.forget.cluster={}", lost.cluster_id);
-    assert!(
-        matches!(&result, Err(MembershipError::Retriable(reason)) if reason.contains(&remedy)),
-        "{result:?}"
-    );
+    assert_matches!(&result, Err(MembershipError::Retriable(reason)) if reason.contains(&remedy));
     let new_node = Machine {
         extra_properties: format!("{remedy}\n").leak(),
         ..new_node
@@ -411,10 +410,7 @@ fn a_stopped_cluster_is_replaced_after_a_timeout() {
     zookeeper.borrow_mut().end_session(client.session());
     let second = Machine::new(2);
     let early = second.boot(&mut SimClient::new(&zookeeper));
-    assert!(
-        matches!(early, Err(MembershipError::OnlyNodeStopped(_))),
-        "{early:?}"
-    );
+    assert_matches!(early, Err(MembershipError::OnlyNodeStopped(_)));
     // The original node can restart at any time.
     let mut client = SimClient::new(&zookeeper);
     assert_eq!(
@@ -428,10 +424,7 @@ fn a_stopped_cluster_is_replaced_after_a_timeout() {
     let third = Machine::new(3).boot_after(&mut SimClient::new(&zookeeper), true);
     assert_ne!(third.expect("it founds").cluster_id, stopped.cluster_id);
     let late = first.boot(&mut SimClient::new(&zookeeper));
-    assert!(
-        matches!(late, Err(MembershipError::Rejected(_))),
-        "{late:?}"
-    );
+    assert_matches!(late, Err(MembershipError::Rejected(_)));
 }
 
 #[test]

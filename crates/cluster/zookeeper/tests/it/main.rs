@@ -4,6 +4,7 @@ mod formats;
 mod login;
 mod released_znodes;
 
+use std::assert_matches;
 use std::time::Duration;
 
 use milena_base::Instant;
@@ -126,17 +127,11 @@ fn a_connection_without_a_handshake_is_retried_with_a_growing_timeout() {
     let timeouts = |pair: &mut Pair, count| -> Vec<u64> {
         let attempt = |_| {
             let start = pair.session.deadline().max(pair.now);
-            assert!(matches!(
-                pair.session.poll(start),
-                Some(Action::Connect(..))
-            ));
+            assert_matches!(pair.session.poll(start), Some(Action::Connect(..)));
             pair.session.connected(start);
-            assert!(matches!(pair.session.poll(start), Some(Action::Write(_))));
+            assert_matches!(pair.session.poll(start), Some(Action::Write(_)));
             pair.now = pair.session.deadline();
-            assert!(matches!(
-                pair.session.poll(pair.now),
-                Some(Action::Close(_))
-            ));
+            assert_matches!(pair.session.poll(pair.now), Some(Action::Close(_)));
             pair.now.since(start).as_secs()
         };
         (0..count).map(attempt).collect()
@@ -163,7 +158,7 @@ fn a_multi_is_atomic() {
     assert_eq!(failed, Err(Code::NoNode));
     assert!(zookeeper.dump().is_empty());
     let created = pair.call(&mut zookeeper, create_both("/a/b"));
-    assert!(matches!(created, Ok(Response::Multi(responses)) if responses.len() == 2));
+    assert_matches!(created, Ok(Response::Multi(responses)) if responses.len() == 2);
 }
 
 #[test]
@@ -216,7 +211,7 @@ fn an_unresponsive_server_causes_a_failover() {
     session.call(3, create("/x", Mode::Persistent), now);
     assert_eq!(session.poll(now), None);
     now = session.deadline();
-    assert!(matches!(session.poll(now), Some(Action::Close(_))));
+    assert_matches!(session.poll(now), Some(Action::Close(_)));
     assert_eq!(session.poll(now), Some(Action::Connect("b".into(), 2)));
     session.disconnected(now);
     // All servers were tried, so the session backs off.
@@ -231,13 +226,10 @@ fn malformed_input_only_closes_the_connection() {
         let mut session = Session::new(Address::parse("a:1").unwrap(), TIMEOUT, 0);
         session.poll(now);
         session.connected(now);
-        assert!(matches!(session.poll(now), Some(Action::Write(_))));
+        assert_matches!(session.poll(now), Some(Action::Write(_)));
         session.received(bytes, now);
-        assert!(
-            matches!(session.poll(now), Some(Action::Close(_))),
-            "{bytes:?}"
-        );
+        assert_matches!(session.poll(now), Some(Action::Close(_)), "{bytes:?}");
         now += Duration::from_secs(1);
-        assert!(matches!(session.poll(now), Some(Action::Connect(..))));
+        assert_matches!(session.poll(now), Some(Action::Connect(..)));
     }
 }

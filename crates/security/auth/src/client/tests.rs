@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use milena_connection::LoginStep;
@@ -88,27 +90,29 @@ fn an_unusable_configuration_is_reported_with_its_cause() {
     let sasl = ("security.protocol", "SASL_SSL");
     let plain = ("sasl.mechanism", "PLAIN");
     let error = |keys: &[(&str, &str)]| logins_with(keys).err().unwrap();
-    assert!(
-        matches!(error(&[("security.protocol", "TLS")]), InvalidValue { key, .. } if key == "security.protocol")
+    assert_matches!(
+        error(&[("security.protocol", "TLS")]),
+        InvalidValue { key, .. } if key == "security.protocol"
     );
     for keys in [&[sasl][..], &[sasl, plain]] {
-        assert!(matches!(error(keys), Missing { key, .. } if key == jaas::KEY));
+        assert_matches!(error(keys), Missing { key, .. } if key == jaas::KEY);
     }
-    assert!(
-        matches!(error(&[sasl, plain, ("sasl.login.class", "a.B")]), UnsupportedClass { class, .. } if class == "a.B")
+    assert_matches!(
+        error(&[sasl, plain, ("sasl.login.class", "a.B")]),
+        UnsupportedClass { class, .. } if class == "a.B"
     );
     let error = |mechanism, line| logins(mechanism, line).err().unwrap();
-    assert!(matches!(
+    assert_matches!(
         error("PLAIN", "com.example.Module required;"),
         Jaas {
             cause: JaasError::UnknownModule(_),
             ..
         }
-    ));
-    assert!(matches!(
+    );
+    assert_matches!(
         error("PLAIN", "PlainLoginModule required username=a;"),
         Jaas { cause: JaasError::MissingOption { option, .. }, .. } if option == "password"
-    ));
+    );
     assert_eq!(
         error("GSSAPI", "Krb5LoginModule required useTicketCache=true;"),
         crate::KerberosError::NotBuilt.into()

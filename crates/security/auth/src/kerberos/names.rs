@@ -222,6 +222,8 @@ fn fill(format: &str, parts: &[&str]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn names(rules: &str) -> Result<ShortNames, SaslConfigError> {
@@ -254,7 +256,7 @@ mod tests {
     fn a_rule_has_to_make_a_short_name() {
         let names = names("RULE:[2:$1/$2]").expect("good");
         let error = names.map("kafka/k1@EXAMPLE.COM");
-        assert!(matches!(error, Err(NameError::NotShort { name, .. }) if name == "kafka/k1"));
+        assert_matches!(error, Err(NameError::NotShort { name, .. }) if name == "kafka/k1");
         for rule in [
             "default",
             "RULE:[a:$1]",

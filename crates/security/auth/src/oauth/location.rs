@@ -83,6 +83,8 @@ pub fn read_text(path: &Path, read: Read<'_>) -> Result<String, OAuthError> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -93,14 +95,15 @@ mod tests {
         assert_eq!(parse("https://a/keys").unwrap(), "https://a/keys");
         assert_eq!(parse("file:///etc/keys").unwrap(), "/etc/keys");
         for text in ["https://a/keys/", "file:///etc/other"] {
-            assert!(
-                matches!(parse(text), Err(SaslConfigError::NotAllowed { .. })),
+            assert_matches!(
+                parse(text),
+                Err(SaslConfigError::NotAllowed { .. }),
                 "{text}"
             );
         }
-        assert!(matches!(
+        assert_matches!(
             parse("file://other/etc/keys"),
             Err(SaslConfigError::InvalidValue { .. })
-        ));
+        );
     }
 }

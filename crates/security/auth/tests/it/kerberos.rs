@@ -1,5 +1,6 @@
 //! GSSAPI logins with a fake Kerberos: a ticket is its owner's name, and a signature is one letter before the message.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -183,19 +184,18 @@ fn a_replayed_ticket_and_an_unsupported_layer_are_rejected() {
     let mut host = Host::new();
     host.handshake("GSSAPI", 1);
     let first = token("bob@EXAMPLE.COM");
-    assert!(matches!(host.authenticate(&first), AuthResult::Next(..)));
-    assert!(
-        matches!(host.authenticate(b""), AuthResult::Next(offer, _) if *offer == *b"S\x01\0\0\0")
+    assert_matches!(host.authenticate(&first), AuthResult::Next(..));
+    assert_matches!(
+        host.authenticate(b""),
+        AuthResult::Next(offer, _) if *offer == *b"S\x01\0\0\0"
     );
     let unsupported_layer = host.authenticate(b"S\x04\0\0\0");
-    assert!(
-        matches!(unsupported_layer, AuthResult::Refused(_)),
-        "{unsupported_layer:?}"
-    );
+    assert_matches!(unsupported_layer, AuthResult::Refused(_));
     host.connect();
     host.handshake("GSSAPI", 1);
-    assert!(
-        matches!(host.authenticate(&first), AuthResult::Refused(_)),
+    assert_matches!(
+        host.authenticate(&first),
+        AuthResult::Refused(_),
         "the second time"
     );
 }
@@ -204,19 +204,19 @@ fn a_replayed_ticket_and_an_unsupported_layer_are_rejected() {
 fn startup_fails_without_a_key_for_tickets() {
     let key = "listener.name.sasl_plaintext.gssapi.sasl.jaas.config";
     let only = "sasl.enabled.mechanisms=GSSAPI\nsasl.mechanism.inter.broker.protocol=GSSAPI\n";
-    assert!(matches!(error(only), SaslConfigError::Missing { key: missing, .. } if missing == key));
+    assert_matches!(error(only), SaslConfigError::Missing { key: missing, .. } if missing == key);
     let with = |options: &str| {
         error(&format!(
             "{only}{key}=Krb5LoginModule required {options};\n"
         ))
     };
-    assert!(matches!(
+    assert_matches!(
         with("useTicketCache=true"),
         SaslConfigError::Jaas {
             cause: JaasError::NoKeytab,
             ..
         }
-    ));
+    );
     assert_eq!(
         with("useKeyTab=true keyTab=\"/x\""),
         SaslConfigError::Kerberos(failed("no key"))

@@ -1,5 +1,6 @@
 //! How and when this process requests its own tokens.
 
+use std::assert_matches;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -281,15 +282,15 @@ fn errors_name_the_missing_or_disallowed_key() {
     let class = "sasl.oauthbearer.jwt.retriever.class";
     let file = "sasl.oauthbearer.assertion.file";
     let error = |key, value| source(&[(key, value)]).err().expect(value);
-    assert!(matches!(error(url, " "), Missing { key, .. } if key == url));
+    assert_matches!(error(url, " "), Missing { key, .. } if key == url);
     for (key, value) in [
         (url, "http://other/token"),
         (url, "file:///other"),
         (file, "/other"),
     ] {
-        assert!(matches!(error(key, value), NotAllowed { key: named, .. } if named == key));
+        assert_matches!(error(key, value), NotAllowed { key: named, .. } if named == key);
     }
-    assert!(matches!(error(class, "a.B"), InvalidValue { key, .. } if key == class));
+    assert_matches!(error(class, "a.B"), InvalidValue { key, .. } if key == class);
     let id = "sasl.oauthbearer.client.credentials.client.id";
-    assert!(matches!(error("sasl.oauthbearer.scope", "x"), Missing { key, .. } if key == id));
+    assert_matches!(error("sasl.oauthbearer.scope", "x"), Missing { key, .. } if key == id);
 }

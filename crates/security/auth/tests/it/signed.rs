@@ -1,5 +1,6 @@
 //! Signed tokens: which ones are accepted, and when the issuer's keys are fetched.
 
+use std::assert_matches;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -256,8 +257,9 @@ fn a_file_without_keys_refuses_the_start() {
     assert_eq!(check(&Issuer::new().keys("k1")), Ok(()));
     for file in ["", "{}", r#"{"keys": []}"#] {
         let error = check(file.as_bytes()).expect_err(file);
-        assert!(
-            matches!(error.root(), SaslConfigError::OAuth { location, .. } if location == "/keys"),
+        assert_matches!(
+            error.root(),
+            SaslConfigError::OAuth { location, .. } if location == "/keys",
             "{error}"
         );
     }
@@ -294,13 +296,14 @@ fn accepting_any_issuer_or_audience_must_be_explicit() {
             .filter(|line| !line.starts_with(&key))
             .collect();
         let error = logins(&lines.join("\n")).unwrap_err();
-        assert!(
-            matches!(error.root(), SaslConfigError::Missing { key: missing, .. } if *missing == key),
+        assert_matches!(
+            error.root(),
+            SaslConfigError::Missing { key: missing, .. } if *missing == key,
             "{error}"
         );
     }
     let error = logins(&KNOWN.replace(URL, "https://issuer/other")).unwrap_err();
-    assert!(matches!(error.root(), SaslConfigError::NotAllowed { .. }));
+    assert_matches!(error.root(), SaslConfigError::NotAllowed { .. });
     let any = "sasl.oauthbearer.allow.unverified.issuer=true\n\
                sasl.oauthbearer.allow.unverified.audience=true\n";
     logins(&format!("sasl.oauthbearer.jwks.endpoint.url={URL}\n{any}")).unwrap();
@@ -317,11 +320,11 @@ fn the_request_for_keys_may_be_redirected_only_to_allowed_urls() {
     let error = refresher
         .check(&no_file)
         .expect_err("there are no root certificates");
-    assert!(matches!(
+    assert_matches!(
         error.root(),
         SaslConfigError::OAuth {
             cause: OAuthError::TlsConfig(_),
             ..
         }
-    ));
+    );
 }

@@ -1,5 +1,6 @@
 //! A misconfigured listener that would accept all clients, or none, prevents the node from starting.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use milena_auth::SaslConfigError::{
@@ -19,11 +20,8 @@ fn a_listener_without_users_does_not_start() {
     let key = "listener.name.sasl_plaintext.";
     let plain = "sasl.enabled.mechanisms=PLAIN\n";
     let with_line = |line: &str| error(&format!("{plain}{key}plain.sasl.jaas.config={line}"));
-    assert!(matches!(error(plain), NoPlainUsers { .. }));
-    assert!(matches!(
-        with_line("PlainLoginModule required;"),
-        NoPlainUsers { .. }
-    ));
+    assert_matches!(error(plain), NoPlainUsers { .. });
+    assert_matches!(with_line("PlainLoginModule required;"), NoPlainUsers { .. });
     for error in [
         with_line("com.example.Ldap required user_a=b;"),
         with_line("com.example.PlainLoginModule required user_a=b;"),
@@ -31,14 +29,12 @@ fn a_listener_without_users_does_not_start() {
             "{ALL}{key}scram-sha-256.sasl.jaas.config=com.example.Ldap required;"
         )),
     ] {
-        assert!(
-            matches!(
-                error,
-                Jaas {
-                    cause: JaasError::UnknownModule(_),
-                    ..
-                }
-            ),
+        assert_matches!(
+            error,
+            Jaas {
+                cause: JaasError::UnknownModule(_),
+                ..
+            },
             "{error}"
         );
     }
@@ -46,21 +42,22 @@ fn a_listener_without_users_does_not_start() {
         format!("{plain}{key}plain.sasl.server.callback.handler.class=a.B"),
         format!("{ALL}sasl.oauthbearer.jwt.validator.class=a.B"),
     ] {
-        assert!(matches!(error(&extra), UnsupportedClass { class, .. } if class == "a.B"));
+        assert_matches!(error(&extra), UnsupportedClass { class, .. } if class == "a.B");
     }
     let extra = format!(
         "sasl.enabled.mechanisms=PLAIN,OAUTHBEARER\n{key}plain.sasl.jaas.config=PlainLoginModule required user_a=b;"
     );
-    assert!(matches!(
+    assert_matches!(
         error(&extra),
         Jaas {
             cause: JaasError::MissingModule { .. },
             ..
         }
-    ));
+    );
     let extra = format!("{ALL}sasl.oauthbearer.jwks.endpoint.url=https://example.com/keys");
-    assert!(
-        matches!(error(&extra), Missing { key, .. } if key == "sasl.oauthbearer.expected.issuer")
+    assert_matches!(
+        error(&extra),
+        Missing { key, .. } if key == "sasl.oauthbearer.expected.issuer"
     );
     assert!(logins(ALL).is_ok());
     let kafkas = "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler";
@@ -111,15 +108,15 @@ fn users_and_mechanisms_change_while_the_node_runs() {
         "sasl.enabled.mechanisms=PLAIN\n{key}plain.sasl.jaas.config=PlainLoginModule required;"
     ))
     .unwrap();
-    assert!(matches!(
+    assert_matches!(
         second.renewed(&no_users).unwrap_err().root(),
         NoPlainUsers { .. }
-    ));
+    );
     let tokens = with("PLAIN,OAUTHBEARER", "ann");
-    assert!(matches!(
+    assert_matches!(
         second.renewed(&tokens).unwrap_err().root(),
         RestartRequired { .. }
-    ));
+    );
 }
 
 #[test]

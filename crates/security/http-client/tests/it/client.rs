@@ -1,5 +1,6 @@
 //! Pooling, streaming, limits, redirects and transports. The blocking client wraps the async one, so both are covered.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::io::{self, Cursor, Read};
 use std::os::unix::net::UnixListener;
@@ -118,7 +119,7 @@ fn a_reader_that_ends_early_fails_the_request() {
     let (port, _server) = serve(|listener| io::copy(&mut accept(&listener), &mut io::sink()));
     let request = Request::new(Method::PUT, url(&format!("http://127.0.0.1:{port}")));
     let result = fetch(&client(), request.body(Body::from_reader(&b"abc"[..], 4)));
-    assert!(matches!(result, Err(Error::Transfer(_))), "{result:?}");
+    assert_matches!(result, Err(Error::Transfer(_)));
 }
 
 #[test]
@@ -153,7 +154,7 @@ fn a_response_must_be_complete_and_within_its_limit() {
     for response in ["SSH-2.0-x\r\n", &long_head] {
         let (url, _server) = scripted(&[&[response]]);
         let result = fetch(&client(), Request::get(url));
-        assert!(matches!(result, Err(Error::Transfer(_))), "{result:?}");
+        assert_matches!(result, Err(Error::Transfer(_)));
     }
 }
 
@@ -264,8 +265,5 @@ fn an_untrusted_certificate_is_rejected() {
         &client.unwrap(),
         Request::get(url(&format!("https://127.0.0.1:{port}"))),
     );
-    assert!(
-        matches!(result, Err(Error::UntrustedCertificate | Error::Tls(_))),
-        "{result:?}"
-    );
+    assert_matches!(result, Err(Error::UntrustedCertificate | Error::Tls(_)));
 }

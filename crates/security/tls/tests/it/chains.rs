@@ -1,5 +1,7 @@
 //! Certificate validation. The interop part `chains` compares many more combinations with the JDK.
 
+use std::assert_matches;
+
 use milena_testkit::x509::{
     ANY_POLICY, CLIENT_AUTH, CRL_SIGN, DIGITAL_SIGNATURE, Der, Extension, KEY_CERT_SIGN,
     PRINTABLE_STRING, SERVER_AUTH, Template, element, name,
@@ -88,10 +90,10 @@ fn the_search_skips_expired_and_unrelated_certificates() {
         vec![0],
         expired.signed_by(&root),
     ];
-    assert!(matches!(
+    assert_matches!(
         verify_chain(&root, chain.clone()),
         Err(Rejection::Expired(_))
-    ));
+    );
     chain.push(issuer.signed_by(&root));
     assert_eq!(verify_chain(&root, chain), Ok(()));
 }

@@ -3,6 +3,7 @@
 
 mod chains;
 
+use std::assert_matches;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -415,7 +416,7 @@ fn a_resumed_session_keeps_its_principal() {
 macro_rules! assert_rejected {
     ($keys:expr, $pattern:pat) => {
         let error = $keys.server().err();
-        assert!(matches!(error, Some($pattern)), "{error:?}");
+        std::assert_matches!(error, Some($pattern));
     };
 }
 
@@ -449,10 +450,7 @@ fn password_errors_name_the_setting_and_not_the_password() {
             .server()
             .err()
             .expect("an error");
-        assert!(
-            matches!(error, Error::WrongPassword { key, .. } if key.ends_with(setting)),
-            "{error:?}"
-        );
+        assert_matches!(error, Error::WrongPassword { key, .. } if key.ends_with(setting));
         assert!(!format!("{error} {error:?}").contains("hunter2"));
     }
 }
@@ -494,10 +492,7 @@ fn unusable_settings_are_rejected() {
         ("client.auth", "yes"),
     ] {
         let error = server.with(setting, value).server().err();
-        assert!(
-            matches!(error, Some(Error::InvalidValue { key, .. }) if key.ends_with(setting)),
-            "{error:?}"
-        );
+        assert_matches!(error, Some(Error::InvalidValue { key, .. }) if key.ends_with(setting));
     }
     // This was the default up to Kafka 2.4, and many files still set it.
     let server = server.with("enabled.protocols", "TLSv1.2,TLSv1.1,TLSv1");
@@ -530,10 +525,7 @@ fn a_replacement_keeps_its_subject_and_its_hosts() {
     };
     assert_eq!(check(&stores(&["a", "b", "c"], "kafka1"), ""), Ok(()));
     let (renamed, narrowed) = (stores(&["a", "b"], "kafka2"), stores(&["a"], "kafka1"));
-    assert!(matches!(
-        check(&renamed, ""),
-        Err(Error::SubjectChanged { .. })
-    ));
+    assert_matches!(check(&renamed, ""), Err(Error::SubjectChanged { .. }));
     assert_eq!(check(&renamed, "ssl.allow.dn.changes"), Ok(()));
     assert_eq!(
         check(&narrowed, ""),

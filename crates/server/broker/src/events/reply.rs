@@ -182,6 +182,7 @@ impl Outbox {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::net::{IpAddr, Ipv4Addr};
     use std::sync::Arc;
 
@@ -230,7 +231,7 @@ mod tests {
             ..Default::default()
         };
         let reply = to.respond(&response, Vec::new());
-        assert!(matches!(reply, Reply::Close(_)), "{reply:?}");
+        assert_matches!(reply, Reply::Close(_));
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! A reassignment that removes a follower begins a new leader epoch. The requests that wait at the leader continue.
 
+use std::assert_matches;
+
 use milena_broker::requests::Reply;
 use milena_protocol::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -90,7 +92,7 @@ fn only_a_waiting_write_with_a_producer_id_counts_as_idempotent() {
         ..produce_request(&node, "key", None)
     };
     let out = node.handle(connection, 10, &plain);
-    assert!(matches!(out.replies[..], [(_, Reply::Parked)]));
+    assert_matches!(out.replies[..], [(_, Reply::Parked)]);
     let out = node.handle(connection, 10, &first_batches::request(7, 0));
-    assert!(matches!(out.replies[..], [(_, Reply::ParkedIdempotent)]));
+    assert_matches!(out.replies[..], [(_, Reply::ParkedIdempotent)]);
 }

@@ -1,5 +1,6 @@
 //! Tests a node at older levels of `metadata.version`, and beside older releases of Apache Kafka.
 
+use std::assert_matches;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
@@ -314,7 +315,7 @@ fn a_version_that_the_controller_rejects_closes_the_connection() {
 
     let mut out = Outbox::default();
     node.parts.to_controller.step(event, node.now, &mut out);
-    assert!(matches!(out.replies[..], [(to, Reply::Close(_))] if to.connection == connection));
+    assert_matches!(out.replies[..], [(to, Reply::Close(_))] if to.connection == connection);
 }
 
 #[test]

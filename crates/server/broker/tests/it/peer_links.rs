@@ -1,5 +1,6 @@
 //! Tests the timeouts of requests between nodes, their late arrival, and refused connections.
 
+use std::assert_matches;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -116,7 +117,7 @@ fn a_late_heartbeat_does_not_unfence_a_broker_that_has_stopped() {
     assert!(node.request(current, 1, &heartbeat(true)).should_shut_down);
     let late = node.handle(abandoned, 1, &heartbeat(false));
     assert!(late.actions.is_empty());
-    assert!(matches!(late.replies[..], [(_, Reply::Close(_))]));
+    assert_matches!(late.replies[..], [(_, Reply::Close(_))]);
 
     // Other APIs and other nodes have connections of their own.
     let is_closed = |node: &mut TestNode, connection| {

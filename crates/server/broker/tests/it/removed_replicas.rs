@@ -4,6 +4,7 @@
 mod moves;
 mod retention;
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
@@ -117,12 +118,9 @@ fn run_steps(cleaning: &mut Cleaning, steps: usize) -> bool {
 #[track_caller]
 fn assert_not_hosted<T>(result: Result<T, impl Into<ReadFailure>>) {
     let failure = result.err().map(Into::into);
-    assert!(
-        matches!(
-            failure,
-            Some(ReadFailure::Code(ErrorCode::NotLeaderOrFollower))
-        ),
-        "{failure:?}"
+    assert_matches!(
+        failure,
+        Some(ReadFailure::Code(ErrorCode::NotLeaderOrFollower))
     );
 }
 
@@ -174,7 +172,7 @@ fn removed_files_are_neither_out_of_range_nor_a_failed_disk() {
         log.truncate_fully_and_start_at(Offset::ZERO, now).unwrap();
         copy_some(&reader, log, 1000, now)
     });
-    assert!(matches!(copied, Err(CopyError::LogRemoved)), "{copied:?}");
+    assert_matches!(copied, Err(CopyError::LogRemoved));
 }
 
 #[test]
@@ -304,10 +302,7 @@ fn an_abandoned_check_leaves_the_rebuilt_index_of_the_new_log() {
     drop(old);
 
     let outcome = scene.with_log(|log| log.finish_check(new, scene.node.now));
-    assert!(
-        matches!(outcome, Ok(CheckOutcome::Sound { rebuilt_indexes: 1 })),
-        "{outcome:?}"
-    );
+    assert_matches!(outcome, Ok(CheckOutcome::Sound { rebuilt_indexes: 1 }));
 }
 
 #[test]

@@ -103,6 +103,8 @@ impl DiskThreads for NodeDiskThreads {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use milena_broker::mailbox::Action;
 
     use super::*;
@@ -118,15 +120,12 @@ mod tests {
         };
         let thread = DiskThread::start("test", run, move |out| late.send(out).unwrap()).unwrap();
         let effects = thread.run(Box::new(|out| out.post(Action::BrokerEpoch(1))), 600);
-        assert!(matches!(
-            effects.unwrap().actions[..],
-            [Action::BrokerEpoch(1)]
-        ));
+        assert_matches!(effects.unwrap().actions[..], [Action::BrokerEpoch(1)]);
         let hang = move |out: &mut Outbox| out.post(Action::BrokerEpoch(blocked.recv().unwrap()));
         assert!(thread.run(Box::new(hang), 1).is_none());
         drop(thread);
         unblock.send(2).unwrap();
         let late_effects = Vec::from_iter(late_effects.iter().flat_map(|out| out.actions));
-        assert!(matches!(late_effects[..], [Action::BrokerEpoch(2)]));
+        assert_matches!(late_effects[..], [Action::BrokerEpoch(2)]);
     }
 }

@@ -1,5 +1,6 @@
 //! What every store must do.
 
+use std::assert_matches;
 use std::os::unix::fs::PermissionsExt;
 
 use bytes::Bytes;
@@ -47,10 +48,7 @@ async fn objects(store: &dyn Store) {
     store.put(key, "old".into()).await.unwrap();
     store.put(key, "0123456789".into()).await.unwrap();
     assert_eq!(store.get(key, 10).await.unwrap(), "0123456789");
-    assert!(matches!(
-        store.get(key, 9).await,
-        Err(StoreError::Refused(_))
-    ));
+    assert_matches!(store.get(key, 9).await, Err(StoreError::Refused(_)));
     for (range, bytes) in [
         (2..5, "234"),
         (8..20, "89"),
@@ -210,7 +208,7 @@ fn the_file_store_conforms_and_stays_in_its_root() {
         ".uploads/x",
     ] {
         let result = opened.block_on(store.put(key, "x".into()));
-        assert!(matches!(result, Err(StoreError::Refused(_))), "{key}");
+        assert_matches!(result, Err(StoreError::Refused(_)), "{key}");
     }
     assert!(opened.block_on(store.list("../", &mut drop)).is_err());
     assert!(!outside.exists());

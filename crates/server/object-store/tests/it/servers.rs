@@ -1,5 +1,6 @@
 //! The conformance test against real servers, which it starts on loopback.
 
+use std::assert_matches;
 use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -78,10 +79,7 @@ fn test(
         ("bucket", "d3Jvbmcta2V5", "are wrong"),
     ] {
         let result = probe(open(&lines(bucket, secret)));
-        assert!(
-            matches!(&result, Err(StoreError::Refused(text)) if text.contains(reason)),
-            "{result:?}"
-        );
+        assert_matches!(&result, Err(StoreError::Refused(text)) if text.contains(reason));
     }
 }
 

@@ -1,5 +1,7 @@
 //! The operations of a log, one by one.
 
+use std::assert_matches;
+
 use milena_base::{Epoch, ErrorCode, Offset, Timestamp};
 use milena_log::{
     AppendError, AppendOrigin, DeletionRequest, Log, LogOptions, OpenHints, ReadError,
@@ -94,7 +96,7 @@ fn a_read_stops_at_its_bound_and_returns_at_least_one_whole_batch() {
     assert_eq!(cut.len(), 100);
     for outside in [-1, 21] {
         let read = reader.read(Offset(outside), 1, Offset(20), true);
-        assert!(matches!(read, Err(ReadError::OutOfRange)), "{outside}");
+        assert_matches!(read, Err(ReadError::OutOfRange), "{outside}");
     }
 }
 
@@ -127,8 +129,9 @@ fn a_repeated_batch_is_not_appended_and_a_sequence_gap_is_refused() {
     assert_eq!((again.first, again.last), (Offset(0), Offset(4)));
     let other = producer_batch(9, 0, 0, 4, false);
     let other = try_append(&mut log, other, 0, AppendOrigin::Client);
-    assert!(
-        matches!(other, Err(AppendError::Refused(code, _)) if code == ErrorCode::OutOfOrderSequenceNumber)
+    assert_matches!(
+        other,
+        Err(AppendError::Refused(code, _)) if code == ErrorCode::OutOfOrderSequenceNumber
     );
 }
 

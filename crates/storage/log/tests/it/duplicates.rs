@@ -1,5 +1,7 @@
 //! Retries of batches that are older than the five that the producer state remembers.
 
+use std::assert_matches;
+
 use milena_base::{ErrorCode, Offset, Prng};
 use milena_log::{AppendError, AppendOrigin, DeletionRequest, Log, LogOptions};
 use milena_records::{BatchBuilder, Compression};
@@ -111,10 +113,10 @@ fn other_records_with_an_old_sequence_number_are_no_retry() {
         }
         let builder = BatchBuilder::new(Compression::None).producer(1, 0, 0);
         let later = fill(builder, 1, 20, 900);
-        assert!(matches!(
+        assert_matches!(
             try_append(&mut log, later, 0, AppendOrigin::Client),
             Err(AppendError::Refused(ErrorCode::OutOfOrderSequenceNumber, _))
-        ));
+        );
         assert_eq!(retry(&mut log, 1, 0, 1), Ok(Offset(0)));
     }
 }

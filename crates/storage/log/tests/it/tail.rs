@@ -1,5 +1,7 @@
 //! The number of disk calls at the end of a log, where replicas read and append.
 
+use std::assert_matches;
+
 use milena_base::{Epoch, Offset};
 use milena_disk::{Op, SimDisk};
 use milena_log::{Log, LogOptions};
@@ -92,5 +94,5 @@ fn a_device_error_while_a_slice_is_sent_fails_the_next_read() {
     slice.report_error(&std::io::ErrorKind::BrokenPipe.into());
     assert!(read().is_ok());
     slice.report_error(&std::io::Error::from_raw_os_error(5));
-    assert!(matches!(read(), Err(milena_log::ReadError::Fault(_))));
+    assert_matches!(read(), Err(milena_log::ReadError::Fault(_)));
 }

@@ -1,5 +1,6 @@
 //! The local part of a tiered log.
 
+use std::assert_matches;
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -83,10 +84,10 @@ fn local_retention_deletes_only_uploaded_segments_and_keeps_the_log_start() {
         assert_eq!(offsets(&log), [0, local_start, 30]);
     }
     let reader = log.reader();
-    assert!(matches!(
+    assert_matches!(
         reader.read(Offset(19), 100, Offset::MAX, true),
         Err(ReadError::OutOfRange)
-    ));
+    );
     assert!(reader.is_remote(Offset(19)) && !reader.is_remote(Offset(20)));
     assert_eq!(reader.epoch_for(Offset(5)), Some(Epoch(0)));
     log.advance_log_start(&DeletionRequest(Offset(15)));

@@ -1,5 +1,6 @@
 //! What a replica that has lost a segment sends to its consumers and followers, and how a damaged one is truncated.
 
+use std::assert_matches;
 use std::path::Path;
 
 use milena_base::{BrokerId, Epoch, ErrorCode, Now, Offset};
@@ -206,11 +207,9 @@ fn damage_that_hides_the_cut_refuses_a_truncation_without_failing_the_disk() {
         follower.follow(&assignment(2, 1, &[2]));
         let position = FetchPosition::from_log(&follower.reader(), Epoch(1));
         let refused = follower.truncate_to(position, Offset(8), now());
-        assert!(
-            matches!(
-                refused,
-                Err(AppendFailure::Rejected(ErrorCode::CorruptMessage, _))
-            ),
+        assert_matches!(
+            refused,
+            Err(AppendFailure::Rejected(ErrorCode::CorruptMessage, _)),
             "{damage:?}: {refused:?}"
         );
         assert_eq!(follower.reader().log_end(), Offset(12));
@@ -242,5 +241,5 @@ fn a_copy_that_lacks_hidden_batches_does_not_replace_its_log() {
     let partition = with_damaged_header(Header::LargeLength);
     let mut copy = Some(crate::copies::log_with(&[]));
     let replaced = partition.replace_log(&mut copy, |_, _| Ok(()), now());
-    assert!(matches!(replaced, Err(CopyError::Unreadable(_))));
+    assert_matches!(replaced, Err(CopyError::Unreadable(_)));
 }

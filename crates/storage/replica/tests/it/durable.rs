@@ -1,6 +1,7 @@
 //! Appends with `flush.messages`: a record is committed and acknowledged only when it is on the disk. After a failed
 //! fsync, no further record is.
 
+use std::assert_matches;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
@@ -157,10 +158,7 @@ fn no_record_is_committed_or_accepted_after_a_failed_fsync() {
     assert!(sync(&partition).is_err(), "the disk would confirm it now");
     assert_eq!(synced(&partition, &appended), None);
     assert_eq!(partition.high_watermark(), Offset(2));
-    assert!(matches!(
-        append(&partition, 4),
-        Err(AppendFailure::Fault(_))
-    ));
+    assert_matches!(append(&partition, 4), Err(AppendFailure::Fault(_)));
 }
 
 #[test]
@@ -235,7 +233,7 @@ fn a_sync_of_a_deleted_log_leaves_a_new_log_with_its_name_alone() {
     let files = disk.files(Path::new("/t-0"));
     partition.finish_sync(prepared.run(), now()).unwrap();
     assert_eq!(disk.files(Path::new("/t-0")), files);
-    assert!(matches!(synced(&partition, &appended), Some(Err(_))));
+    assert_matches!(synced(&partition, &appended), Some(Err(_)));
 }
 
 /// Appends before and during each sync until the disk fails. The segments are so small that most syncs span a roll.
@@ -373,7 +371,7 @@ fn a_mirror_continues_at_the_high_watermark_after_a_partial_append() {
     partition.set_mirror_state(milena_base::MirrorState::Started);
     disk.fail(Op::Write, "02.log", ErrorKind::StorageFull, 1);
     let failed = partition.append_mirrored(Offset(0), vec![batch(0), batch(2)], now());
-    assert!(matches!(failed, Err(AppendFailure::Fault(_))));
+    assert_matches!(failed, Err(AppendFailure::Fault(_)));
     assert_eq!(partition.high_watermark(), Offset(2));
     partition
         .append_mirrored(Offset(2), vec![batch(2)], now())

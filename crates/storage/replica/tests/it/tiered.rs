@@ -1,5 +1,6 @@
 //! Reads, lookups and copies of a partition whose first records are only in remote storage.
 
+use std::assert_matches;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -84,15 +85,15 @@ fn a_consumer_is_sent_to_remote_storage_and_a_follower_gets_an_error() {
     );
     assert_eq!((local.remote_bound, local.slice.is_some()), (None, true));
     let moved = read(3, ReadFrom::Replica);
-    assert!(matches!(
+    assert_matches!(
         moved,
         Err(ReadFailure::Code(ErrorCode::OffsetMovedToTieredStorage))
-    ));
+    );
     partition.delete_records(Offset(2)).unwrap();
-    assert!(matches!(
+    assert_matches!(
         read(1, consumer),
         Err(ReadFailure::Code(ErrorCode::OffsetOutOfRange))
-    ));
+    );
 }
 
 #[test]

@@ -306,6 +306,8 @@ impl FrameReader {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use milena_disk::{SimDisk, read_all, replace};
 
     use super::*;
@@ -411,7 +413,7 @@ mod tests {
         others[2].shards = 1;
         for other in others {
             let result = read(&disk, path, other);
-            assert!(matches!(result, Err(SnapshotError::Foreign)));
+            assert_matches!(result, Err(SnapshotError::Foreign));
         }
     }
 

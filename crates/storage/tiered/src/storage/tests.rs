@@ -1,3 +1,4 @@
+use std::assert_matches;
 use std::num::NonZeroU64;
 use std::path::Path;
 use std::time::Duration;
@@ -570,10 +571,7 @@ fn a_damaged_transaction_index_is_an_error() {
     let aborted = fixture
         .runtime
         .run(fixture.storage.aborted(&sample.segment));
-    assert!(
-        matches!(aborted, Err(RemoteError::Corrupt { .. })),
-        "{aborted:?}"
-    );
+    assert_matches!(aborted, Err(RemoteError::Corrupt { .. }));
 }
 
 #[test]
@@ -620,10 +618,7 @@ fn a_truncated_log_is_not_uploaded() {
         &sample.generation,
         earlier,
     );
-    assert!(matches!(
-        fixture.upload(&sample),
-        Err(RemoteError::Local(_))
-    ));
+    assert_matches!(fixture.upload(&sample), Err(RemoteError::Local(_)));
     assert!(fixture.store.objects().is_empty() && fixture.store.incomplete_uploads().is_empty());
 }
 

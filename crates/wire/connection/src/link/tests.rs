@@ -1,5 +1,7 @@
 //! Tests a link against a manually driven peer. Calls are identified by numbers.
 
+use std::assert_matches;
+
 use milena_protocol::api_versions_response::ApiVersion;
 use milena_protocol::{
     ApiVersionsResponse, HeartbeatRequest, HeartbeatResponse, Message, MetadataRequest,
@@ -306,10 +308,7 @@ fn an_unsupported_request_is_not_sent() {
     let sent = harness
         .0
         .send(&metadata, 11, at_second(30), Some(2), at_second(0));
-    assert!(
-        matches!(sent, Err(SendError::Unsupported)),
-        "12 is too high"
-    );
+    assert_matches!(sent, Err(SendError::Unsupported), "12 is too high");
     assert!(harness.next_request().is_none());
 }
 

@@ -1,5 +1,7 @@
 //! Every message and record in every version, on random instances made from the field tables.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use milena_base::Prng;
 use milena_protocol::arbitrary::{Codec, Shape, codecs};
@@ -86,8 +88,9 @@ fn every_truncation_is_an_error() {
         let step = bytes.len() / 400 + 1;
         for length in (0..bytes.len()).step_by(step) {
             let cut = codec.recode(bytes.slice(..length), version, version);
-            assert!(
-                matches!(cut, Err(DecodeError::Truncated { .. })),
+            assert_matches!(
+                cut,
+                Err(DecodeError::Truncated { .. }),
                 "{} {version} cut to {length} of {}: {cut:?}",
                 codec.name,
                 bytes.len()

@@ -1,5 +1,7 @@
 //! Bytes that are known from Kafka's documentation of its formats.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use milena_base::Uuid;
 use milena_protocol::metadata_response::MetadataResponseBroker;
@@ -43,10 +45,10 @@ fn a_metadata_record_has_a_frame_and_nothing_after_it() {
     assert_eq!(bytes, &b"\x01\x0c\0\x0ekraft.version\0\x01\0"[..]);
     assert_eq!(MetadataRecord::decode(&bytes), Ok(record));
     let longer = Bytes::from([&bytes[..], b"x"].concat());
-    assert!(matches!(
+    assert_matches!(
         MetadataRecord::decode(&longer),
         Err(DecodeError::Garbage { remaining: 1, .. })
-    ));
+    );
     let unknown = Bytes::from_static(b"\x01\x7f\0");
     assert_eq!(
         MetadataRecord::decode(&unknown),
@@ -111,10 +113,7 @@ fn a_set_field_is_not_dropped_silently() {
         },
         ..Default::default()
     };
-    assert!(matches!(
-        request.to_bytes(14),
-        Err(EncodeError::Absent { .. })
-    ));
+    assert_matches!(request.to_bytes(14), Err(EncodeError::Absent { .. }));
     request.replica_state = Default::default();
     assert!(request.to_bytes(14).is_ok());
 }
@@ -133,10 +132,10 @@ fn null_is_refused_where_the_version_has_none() {
         })
     );
     let null = Bytes::from_static(b"\xff\xff\xff\xff");
-    assert!(matches!(
+    assert_matches!(
         MetadataRequest::from_bytes(null, 0),
         Err(DecodeError::Null { .. })
-    ));
+    );
 }
 
 #[test]
@@ -216,10 +215,10 @@ fn a_tagged_field_must_have_its_declared_size() {
     assert_eq!(bytes[end - 5..], [1, 0, 2, 2, b'c']);
     bytes[end - 3] = 3;
     bytes.push(0);
-    assert!(matches!(
+    assert_matches!(
         FetchRequest::from_bytes(bytes.into(), 12),
         Err(DecodeError::TagSize { tag: 0, .. })
-    ));
+    );
 }
 
 /// librdkafka 2.6 to 2.10.0 pushes null if none of its metrics matches the subscription.

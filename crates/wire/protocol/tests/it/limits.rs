@@ -1,5 +1,7 @@
 //! The memory limit of a decoded request.
 
+use std::assert_matches;
+
 use milena_protocol::fetch_request::FetchTopic;
 use milena_protocol::{DecodeError, DescribeGroupsRequest, FetchRequest, Message};
 
@@ -19,10 +21,7 @@ fn decode_fetch(topics: usize, partitions: usize) -> Result<(), DecodeError> {
 fn the_limit_applies_to_all_arrays_together() {
     assert_eq!(decode_fetch(5_000, 100), Ok(()));
     assert_eq!(decode_fetch(200_000, 1), Ok(()));
-    assert!(matches!(
-        decode_fetch(7_000, 100),
-        Err(DecodeError::TooLarge { .. })
-    ));
+    assert_matches!(decode_fetch(7_000, 100), Err(DecodeError::TooLarge { .. }));
 }
 
 #[test]
@@ -33,8 +32,5 @@ fn only_repaired_strings_count() {
         DescribeGroupsRequest::from_bytes(body.into(), 0).map(drop)
     };
     assert_eq!(decode(1100, b'a'), Ok(()));
-    assert!(matches!(
-        decode(350, 0xff),
-        Err(DecodeError::TooLarge { .. })
-    ));
+    assert_matches!(decode(350, 0xff), Err(DecodeError::TooLarge { .. }));
 }

@@ -341,6 +341,8 @@ pub(crate) fn corrupt(reason: &'static str) -> io::Error {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn sample(length: usize) -> Vec<u8> {
@@ -414,7 +416,7 @@ mod tests {
         for compression in Compression::ALL {
             let bomb = compress(compression.into(), &zeros).unwrap();
             let refused = decompress(compression, &bomb, 1 << 20);
-            assert!(matches!(refused, Err(DecodeLimitError::TooLarge { max }) if max == 1 << 20));
+            assert_matches!(refused, Err(DecodeLimitError::TooLarge { max }) if max == 1 << 20);
         }
     }
 

@@ -1,5 +1,7 @@
 //! Message formats 0 and 1.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use milena_base::{Epoch, Offset, Prng, Timestamp};
 use milena_records::{
@@ -144,5 +146,5 @@ fn damaged_messages_are_refused_and_cause_no_panic() {
     let mut bytes = bytes.to_vec();
     bytes[layout::old_message::KEY] ^= 1;
     let refused = check_replicated(bytes.into());
-    assert!(matches!(refused, Err(BatchError::Crc { .. })));
+    assert_matches!(refused, Err(BatchError::Crc { .. }));
 }

@@ -1,5 +1,7 @@
 //! Checks of batches from a leader.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use milena_base::{Epoch, Offset, Prng};
 use milena_records::{BatchError, Compression, batches, check_replicated};
@@ -35,9 +37,9 @@ fn batches_from_a_leader_need_increasing_offsets_and_valid_checksums() {
     assert_eq!(check_replicated(backwards).unwrap_err(), order);
     let mut damaged = stored(10, 5).to_vec();
     *damaged.last_mut().unwrap() ^= 1;
-    assert!(matches!(
+    assert_matches!(
         check_replicated(damaged.into()),
         Err(BatchError::Crc { .. })
-    ));
+    );
     assert!(check_replicated(Bytes::new()).unwrap().is_empty());
 }

@@ -1,5 +1,7 @@
 //! Tests that a node draws no conclusion from metadata that it has not loaded yet.
 
+use std::assert_matches;
+
 use milena_metadata::Image;
 
 use super::takeover::{old_machine, old_zookeeper};
@@ -57,8 +59,5 @@ fn a_node_that_stops_while_loading_does_not_release_the_tree() {
     registration.leave(&mut client).expect("ZooKeeper responds");
     zookeeper.borrow_mut().end_all_sessions();
     let result = Machine::new(2).boot_after(&mut SimClient::new(&zookeeper), true);
-    assert!(
-        matches!(result, Err(MembershipError::Retriable(_))),
-        "{result:?}"
-    );
+    assert_matches!(result, Err(MembershipError::Retriable(_)));
 }

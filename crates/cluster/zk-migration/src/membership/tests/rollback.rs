@@ -1,5 +1,6 @@
 //! Tests the content of the tree after a rollback.
 
+use std::assert_matches;
 use std::path::Path;
 
 use milena_base::{BrokerId, Epoch, Offset, Timestamp};
@@ -112,19 +113,13 @@ fn epochs_and_producer_ids_never_decrease() {
         Some(&image),
         DirState::Used,
     );
-    assert!(
-        matches!(result, Err(MembershipError::Retriable(_))),
-        "{result:?}"
-    );
+    assert_matches!(result, Err(MembershipError::Retriable(_)));
     zookeeper.borrow_mut().end_all_sessions();
     let mut tree = SimClient::new(&zookeeper);
     let before = zookeeper.borrow().dump();
     for (cluster, image) in [("another", Some(&image)), (CLUSTER, None)] {
         let result = write_final_metadata(&mut tree, cluster, image, DirState::Used);
-        assert!(
-            matches!(result, Err(MembershipError::Rejected(_))),
-            "{result:?}"
-        );
+        assert_matches!(result, Err(MembershipError::Rejected(_)));
     }
     assert_eq!(zookeeper.borrow().dump(), before);
     write_final_metadata(&mut tree, CLUSTER, Some(&image), DirState::Used)

@@ -1,5 +1,7 @@
 //! Tests of the lifecycle without other mailboxes.
 
+use std::assert_matches;
+
 use milena_base::BrokerId;
 
 use super::*;
@@ -204,13 +206,13 @@ fn an_unregistered_broker_stops_immediately() {
         now,
         &mut out,
     );
-    assert!(matches!(lifecycle.state, State::Registering(_)));
+    assert_matches!(lifecycle.state, State::Registering(_));
     assert!(lifecycle.deadline() > now.mono && lifecycle.deadline() < Instant::NEVER);
     out = Outbox::default();
     lifecycle.step(LifecycleEvent::Stop, now, &mut out);
-    assert!(matches!(out.actions[..], [Action::ShutdownApproved]));
+    assert_matches!(out.actions[..], [Action::ShutdownApproved]);
     // A late response changes nothing.
     lifecycle.step(registration_error(ErrorCode::None), now, &mut out);
-    assert!(matches!(lifecycle.state, State::Stopped));
+    assert_matches!(lifecycle.state, State::Stopped);
     assert_eq!(out.actions.len(), 1);
 }

@@ -1,5 +1,7 @@
 //! Tests the keys of logs: retention, compression, indexes and compaction.
 
+use std::assert_matches;
+
 use milena_base::{ErrorCode, Prng, Timestamp};
 use milena_records::{BatchBuilder, Codec, NewRecord};
 
@@ -132,10 +134,7 @@ fn a_conflict_with_an_edited_file_keeps_the_other_dynamic_defaults() {
     let ignored = timed_request(&mut fixture.node, 4, &request)
         .0
         .ignored_configs;
-    assert!(
-        matches!(&ignored[..], [only] if only.name == lag_key && only.suspends_deletion),
-        "{ignored:?}"
-    );
+    assert_matches!(&ignored[..], [only] if only.name == lag_key && only.suspends_deletion);
 
     // The correction lets compaction continue.
     let connection = fixture.node.connect();

@@ -1,5 +1,6 @@
 //! Kafka's rules of compaction, one by one.
 
+use std::assert_matches;
 use std::io::ErrorKind;
 
 use milena_base::{Epoch, Offset, Timestamp};
@@ -722,7 +723,7 @@ fn a_cleaning_whose_sync_runs_out_of_space_can_be_repeated() {
     roll(&mut log);
     disk.fail(Op::Sync, ".cleaned", ErrorKind::StorageFull, 1);
     let failed = clean(&mut log, None, 2_000, &cleaner());
-    assert!(matches!(failed, Err(CleanError::Fault(fault)) if fault.is_full()));
+    assert_matches!(failed, Err(CleanError::Fault(fault)) if fault.is_full());
     let (_, stats) = clean(&mut log, None, 2_000, &cleaner()).expect("there is space again");
     assert_eq!(stats.records_kept, 1);
 }

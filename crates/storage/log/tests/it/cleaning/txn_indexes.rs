@@ -1,5 +1,7 @@
 //! Transaction indexes that contradict the markers.
 
+use std::assert_matches;
+
 use milena_base::Offset;
 use milena_log::names::FileKind;
 use milena_log::{CleanError, CleanerOptions, DamageKind, Log};
@@ -30,10 +32,7 @@ fn lose(fixture: &LogFixture, log: Log, kinds: &[FileKind], base: i64) -> Log {
 fn fail_and_check(log: &mut Log, cleaned_to: Option<Offset>, options: &CleanerOptions) {
     let before = dump(log);
     let result = clean(log, cleaned_to, 2_000, options);
-    assert!(
-        matches!(result, Err(CleanError::Uncleanable(_))),
-        "{result:?}"
-    );
+    assert_matches!(result, Err(CleanError::Uncleanable(_)));
     assert_eq!(dump(log), before);
 
     // The first check of an active segment only closes it.

@@ -1,5 +1,6 @@
 //! Checks of segments: what they confirm, rebuild and discard, and how long a finding lasts.
 
+use std::assert_matches;
 use std::io::ErrorKind;
 
 use milena_base::Timestamp;
@@ -30,10 +31,7 @@ fn known(log: &Log) -> Vec<(DamageKind, Range<i64>)> {
 
 fn assert_rebuilds(log: &mut Log, base: i64) {
     let outcome = check(log, base);
-    assert!(
-        matches!(outcome, CheckOutcome::Sound { rebuilt_indexes: 1 }),
-        "{outcome:?}"
-    );
+    assert_matches!(outcome, CheckOutcome::Sound { rebuilt_indexes: 1 });
 }
 
 impl Stopped {
@@ -123,10 +121,11 @@ fn a_removed_segment_stays_a_hole_among_valid_gaps_until_it_is_put_back() {
         log.reader().store_findings().unwrap();
         log = stopped.open();
         let cleaned = clean(&mut log, None, START, &cleaner());
-        assert!(
-            matches!(cleaned, Err(CleanError::Uncleanable(reason)) if reason.contains("records are missing"))
+        assert_matches!(
+            cleaned,
+            Err(CleanError::Uncleanable(reason)) if reason.contains("records are missing")
         );
-        assert!(matches!(check(&mut log, 0), CheckOutcome::Damaged));
+        assert_matches!(check(&mut log, 0), CheckOutcome::Damaged);
         assert_eq!(known(&log), [(DamageKind::MissingRecords, 10..20)]);
     }
 
@@ -146,7 +145,7 @@ fn a_finding_ends_with_its_records() {
         let stopped = Stopped::new();
         stopped.flip_record();
         let mut log = stopped.open();
-        assert!(matches!(check(&mut log, 10), CheckOutcome::Damaged));
+        assert_matches!(check(&mut log, 10), CheckOutcome::Damaged);
 
         assert!(remove(&mut log));
         assert_eq!(known(&log), []);
@@ -175,7 +174,7 @@ fn a_result_is_discarded_if_the_log_has_changed() {
         change(&mut log, &stopped);
 
         let outcome = log.finish_check(check, at(START)).unwrap();
-        assert!(matches!(outcome, CheckOutcome::Outdated), "{outcome:?}");
+        assert_matches!(outcome, CheckOutcome::Outdated);
         assert_eq!(known(&log), []);
     }
 }
@@ -270,7 +269,7 @@ fn a_transaction_index_is_rebuilt_if_the_open_transactions_are_known() {
         let stopped = with_transactions();
         stopped.make_unreadable(FileKind::TxnIndex, base);
         let mut log = stopped.open();
-        assert!(matches!(aborted(&log), Err(ReadError::Damaged(_))));
+        assert_matches!(aborted(&log), Err(ReadError::Damaged(_)));
 
         assert_rebuilds(&mut log, base);
         stopped.1.heal();
@@ -281,8 +280,8 @@ fn a_transaction_index_is_rebuilt_if_the_open_transactions_are_known() {
     stopped.make_unreadable(FileKind::TxnIndex, 5);
     stopped.remove(FileKind::ProducerSnapshot, 5);
     let mut log = stopped.open();
-    assert!(matches!(check(&mut log, 5), CheckOutcome::ReadFailed(_)));
-    assert!(matches!(check(&mut log, 5), CheckOutcome::Damaged));
+    assert_matches!(check(&mut log, 5), CheckOutcome::ReadFailed(_));
+    assert_matches!(check(&mut log, 5), CheckOutcome::Damaged);
 }
 
 #[test]
@@ -292,10 +291,7 @@ fn the_active_segment_is_closed_to_rebuild_its_index() {
     stopped.make_unreadable(FileKind::OffsetIndex, 0);
     assert_eq!(read(&log.reader(), 4, 1, Offset::MAX), [4]);
 
-    assert!(matches!(
-        check(&mut log, 0),
-        CheckOutcome::Postponed(Some(_))
-    ));
+    assert_matches!(check(&mut log, 0), CheckOutcome::Postponed(Some(_)));
     assert_rebuilds(&mut log, 0);
 }
 

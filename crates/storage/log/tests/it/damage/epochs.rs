@@ -1,5 +1,7 @@
 //! A leader epoch checkpoint that contradicts the batches.
 
+use std::assert_matches;
+
 use milena_base::Epoch;
 use milena_log::{AppendOrigin, SourceLogStart};
 use milena_testkit::layout::{self, low_byte};
@@ -94,8 +96,9 @@ fn one_wrong_epoch_is_damage_even_next_to_a_fall() {
             let position = index * batch_bytes() + low_byte(layout::LEADER_EPOCH);
             stopped.edit(FileKind::Log, 0, |file| file[position] ^= 8);
             let found = summaries(&stopped);
-            assert!(
-                matches!(found[..], [(DamageKind::LeaderEpoch, _)]),
+            assert_matches!(
+                found[..],
+                [(DamageKind::LeaderEpoch, _)],
                 "{epochs:?}, {index}: {found:?}"
             );
         }

@@ -1,5 +1,7 @@
 //! Reads and compaction at a segment that is cut or missing.
 
+use std::assert_matches;
+
 use milena_log::CleanError;
 
 use super::*;
@@ -75,7 +77,7 @@ fn compaction_does_not_hide_a_missing_segment() {
 
     let mut log = stopped.open();
     let cleaned = clean(&mut log, None, START, &cleaner());
-    assert!(matches!(cleaned, Err(CleanError::Uncleanable(_))));
+    assert_matches!(cleaned, Err(CleanError::Uncleanable(_)));
     assert_eq!(
         read_from(&mut log, 10, true),
         Err((DamageKind::MissingRecords, 10..20))

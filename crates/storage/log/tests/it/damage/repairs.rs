@@ -1,5 +1,6 @@
 //! Repairs of one segment: what they restore, what they refuse, and what a crash or a concurrent change leaves.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
@@ -151,7 +152,7 @@ fn the_batches_around_a_wrong_offset_and_before_a_cut_stay_readable() {
             .read_sound(Offset(offset), 1 << 20, Offset::MAX, true)
     };
     assert!(read(10).is_ok_and(|it| it.len() as usize == 3 * batch_bytes()));
-    assert!(matches!(read(16), Err(milena_log::ReadError::Damaged(_))));
+    assert_matches!(read(16), Err(milena_log::ReadError::Damaged(_)));
 }
 
 #[test]
@@ -223,7 +224,7 @@ fn a_repaired_bit_does_not_hide_the_cut_end_of_a_compacted_segment() {
     flip(&stopped, 1, 70);
     stopped.edit(FileKind::Log, 10, |file| file.truncate(3 * batch_bytes()));
     let error = refusal(&stopped, &Stopped::new());
-    assert!(matches!(error, RepairError::InvalidCopy), "{error:?}");
+    assert_matches!(error, RepairError::InvalidCopy);
 }
 
 #[test]
@@ -238,7 +239,7 @@ fn a_repaired_bit_does_not_hide_a_removed_segment_of_a_compacted_log() {
     stopped.edit(FileKind::Log, 0, |file| file[70] ^= 1);
     let mut log = open_damaged(&stopped, 0);
     let error = repair(&mut log, &Stopped::new()).unwrap_err();
-    assert!(matches!(error, RepairError::InvalidCopy), "{error:?}");
+    assert_matches!(error, RepairError::InvalidCopy);
     assert_eq!(
         log.reader().confirmed_damage(),
         [DamageKind::MissingRecords, DamageKind::Checksum]
@@ -315,10 +316,7 @@ fn replicas_with_different_damage_repair_each_other() {
         flip(&pair[0], 1, 70);
         flip(&pair[1], 1, 71);
         let error = refusal(&pair[0], &pair[1]);
-        assert!(
-            matches!(error, RepairError::DamagedSource(Offset(12))),
-            "{error:?}"
-        );
+        assert_matches!(error, RepairError::DamagedSource(Offset(12)));
     }
 }
 
@@ -375,10 +373,7 @@ fn a_batch_with_a_delete_horizon_does_not_replace_a_lost_one() {
     let stopped = Stopped::new();
     zero_second_half(&stopped);
     let error = refusal(&stopped, &source);
-    assert!(
-        matches!(error, RepairError::Unproven(Offset(18))),
-        "{error:?}"
-    );
+    assert_matches!(error, RepairError::Unproven(Offset(18)));
 }
 
 #[test]
@@ -409,10 +404,7 @@ fn the_transaction_index_is_restored_or_the_repair_is_refused() {
     flip(&stopped, 2, 70);
     stopped.remove(FileKind::ProducerSnapshot, 10);
     let error = refusal(&stopped, &Stopped::new());
-    assert!(
-        matches!(error, RepairError::UnknownTransactions),
-        "{error:?}"
-    );
+    assert_matches!(error, RepairError::UnknownTransactions);
 }
 
 #[test]
@@ -429,10 +421,7 @@ fn a_copy_that_the_disk_damages_is_not_used() {
     let copy = stopped.0.dir().join("00000000000000000010.log.cleaned");
     stopped.1.flip_bit(&copy, 70, 0).unwrap();
     let result = complete(&mut log, repair, &source);
-    assert!(
-        matches!(result, Err(RepairError::InvalidCopy)),
-        "{result:?}"
-    );
+    assert_matches!(result, Err(RepairError::InvalidCopy));
     assert!(concatenated(&stopped, ".cleaned").is_empty());
 }
 
@@ -545,7 +534,7 @@ fn interleave(change: impl Fn(&mut Log), check: impl Fn(&Stopped, &Log, Result<(
 #[test]
 fn a_truncation_or_a_deletion_ends_a_repair() {
     let is_ended = |_: &Stopped, log: &Log, result| {
-        assert!(matches!(result, Err(RepairError::LogChanged)), "{result:?}");
+        assert_matches!(result, Err(RepairError::LogChanged));
         assert_sound(&log.reader(), "changed");
         assert_eq!(log.kept_damaged_files(), []);
     };
@@ -566,7 +555,7 @@ fn a_truncation_or_a_deletion_ends_a_repair() {
         log.advance_log_start(&SourceLogStart(Offset(20)));
     };
     interleave(raise_start, |_, log, result| {
-        assert!(matches!(result, Err(RepairError::LogChanged)), "{result:?}");
+        assert_matches!(result, Err(RepairError::LogChanged));
         assert_eq!(log.kept_damaged_files(), []);
     });
 }
@@ -619,7 +608,7 @@ fn readers_and_uploads_that_began_before_the_swap_keep_the_old_file() {
 
     repair(&mut log, &Stopped::new()).unwrap();
     assert_eq!(slice.file.unwrap().read().unwrap().len(), batch_bytes());
-    assert!(matches!(upload.step(10_000), Err(ReadError::Damaged(_))));
+    assert_matches!(upload.step(10_000), Err(ReadError::Damaged(_)));
     // That finding belongs to the old segment.
     assert_sound(&reader, "repaired");
 }

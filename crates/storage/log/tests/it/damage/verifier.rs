@@ -1,5 +1,7 @@
 //! What the verifier finds in a segment and its indexes.
 
+use std::assert_matches;
+
 use milena_log::AppendOrigin;
 use milena_testkit::layout::{self, low_byte, offset_index, time_index, txn_index};
 
@@ -77,7 +79,7 @@ fn a_hole_fails_only_the_scans_that_reach_into_it() {
         let reader = stopped.open().reader();
         assert_eq!(copy(&reader, 10..14).unwrap().len(), 2 * batch_bytes());
         for offsets in [10..15, 14..30] {
-            assert!(matches!(copy(&reader, offsets), Err(ReadError::Damaged(_))));
+            assert_matches!(copy(&reader, offsets), Err(ReadError::Damaged(_)));
         }
     }
 }
@@ -88,7 +90,7 @@ fn a_truncation_during_a_scan_is_no_finding() {
     let mut scan = log.reader().scan_segment(Offset(10)).unwrap().unwrap();
     scan.step(10).unwrap();
     log.truncate_to(Offset(12), at(START)).unwrap();
-    assert!(matches!(scan.step(1_000), Err(ReadError::OutOfRange)));
+    assert_matches!(scan.step(1_000), Err(ReadError::OutOfRange));
 }
 
 #[test]

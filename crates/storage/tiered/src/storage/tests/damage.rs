@@ -1,5 +1,7 @@
 //! Uploads of a log whose files are damaged.
 
+use std::assert_matches;
+
 use milena_base::TopicPartition;
 use milena_disk::{read_all, replace};
 use milena_log::names::FileKind;
@@ -104,10 +106,7 @@ fn a_zeroed_index_is_rebuilt_for_the_upload() {
 fn an_upload_with_too_early_a_date_is_repeated_with_the_real_one() {
     let fixture = Fixture::new(settings(0, MIB));
     let (mut log, _) = damaged_log(FileKind::TimeIndex, |index| index.truncate(12));
-    assert!(matches!(
-        upload(&fixture, &mut log),
-        Err(RemoteError::Local(_))
-    ));
+    assert_matches!(upload(&fixture, &mut log), Err(RemoteError::Local(_)));
     assert_eq!(
         upload(&fixture, &mut log).unwrap().max_timestamp,
         Timestamp(200)

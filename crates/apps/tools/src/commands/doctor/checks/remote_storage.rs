@@ -24,6 +24,8 @@ pub fn check(config: &NodeConfig, environment: &BTreeMap<String, String>, report
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use milena_admin::doctor::Level;
     use milena_config::Properties;
 
@@ -49,9 +51,6 @@ mod tests {
         assert_eq!(findings(""), []);
         assert_eq!(findings("remote.storage.url=file:///missing/bucket"), []);
         let found = findings("remote.storage.url=file:///missing/bucket\nrsm.config.chunk.sise=1");
-        assert!(
-            matches!(&found[..], [(Level::Advice, message)] if message.contains("chunk.sise")),
-            "{found:?}"
-        );
+        assert_matches!(&found[..], [(Level::Advice, message)] if message.contains("chunk.sise"));
     }
 }
