@@ -3,7 +3,7 @@
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use milena_base::{Instant, Offset, Plant, planted};
 use milena_disk::replace;
@@ -20,10 +20,8 @@ pub struct Flush {
     shared: Arc<Shared>,
     upto: Offset,
     generation: u64,
-    /// Text and version of the leader epoch checkpoint, if the epochs have changed.
-    epochs: Option<String>,
-    epochs_version: u64,
-    epochs_written: Arc<Mutex<u64>>,
+    /// Set if the leader epochs have changed.
+    epochs: Option<DueEpochs>,
     /// The active segment, if it has records to flush, and whether its indexes are flushed, too.
     active: Option<Arc<Segment>>,
     with_indexes: bool,
@@ -57,8 +55,8 @@ impl Flush {
     }
 
     fn sync(&self, env: &Env) -> io::Result<()> {
-        if let Some(text) = self.epochs.as_ref().filter(|_| !planted(Plant::Kafka16541)) {
-            let written = write_epochs(env, text, self.epochs_version, &self.epochs_written);
+        if let Some(epochs) = self.epochs.as_ref().filter(|_| !planted(Plant::Kafka16541)) {
+            let written = epochs.write(env);
             self.are_epochs_deferred
                 .store(!unless_full(written)?, Ordering::Release);
         }
@@ -106,26 +104,27 @@ impl Flush {
     }
 }
 
-fn lock(version: &Mutex<u64>) -> MutexGuard<'_, u64> {
-    version.lock().unwrap_or_else(PoisonError::into_inner)
+/// A version of the leader epoch checkpoint, which can be written without the partition's lock.
+#[derive(Debug)]
+pub(super) struct DueEpochs {
+    text: String,
+    version: u64,
+    written: Arc<Mutex<u64>>,
 }
 
-/// Several flushes may run at the same time. An earlier version of the checkpoint never replaces a later one.
-pub(super) fn write_epochs(
-    env: &Env,
-    text: &str,
-    version: u64,
-    written: &Mutex<u64>,
-) -> io::Result<()> {
-    let mut written = lock(written);
-    if *written < version {
-        env.change_files(|dir| {
-            let path = dir.join(LEADER_EPOCH_CHECKPOINT);
-            replace(&*env.disk, &path, text.as_bytes())
-        })?;
-        *written = version;
+impl DueEpochs {
+    /// Several threads may do this at the same time. An earlier version never replaces a later one.
+    pub fn write(&self, env: &Env) -> io::Result<()> {
+        let mut written = self.written.lock().unwrap_or_else(PoisonError::into_inner);
+        if *written < self.version {
+            env.change_files(|dir| {
+                let path = dir.join(LEADER_EPOCH_CHECKPOINT);
+                replace(&*env.disk, &path, self.text.as_bytes())
+            })?;
+            *written = self.version;
+        }
+        Ok(())
     }
-    Ok(())
 }
 
 impl Log {
@@ -143,9 +142,8 @@ impl Log {
     pub fn finish_flush(&mut self, flush: &Flush, now: Instant) {
         self.last_flush = now;
         let are_epochs_deferred = flush.are_epochs_deferred.load(Ordering::Acquire);
-        if !are_epochs_deferred {
-            let epochs = &mut self.epochs_version;
-            epochs.durable = epochs.durable.max(flush.epochs_version);
+        if !are_epochs_deferred && let Some(epochs) = &flush.epochs {
+            self.epochs_version.durable = self.epochs_version.durable.max(epochs.version);
         }
         let is_stale = flush.is_stale();
         let misses_roll = !is_stale && flush.ends_closed_segment(&self.active);
@@ -162,13 +160,26 @@ impl Log {
         }
     }
 
+    fn current_epochs(&self) -> DueEpochs {
+        DueEpochs {
+            text: self.epochs_text(),
+            version: self.epochs_version.current,
+            written: Arc::clone(&self.epochs_written),
+        }
+    }
+
+    /// The leader epoch checkpoint, if it has changed.
+    pub(super) fn due_epochs(&self) -> Option<DueEpochs> {
+        self.epochs_version
+            .is_dirty()
+            .then(|| self.current_epochs())
+    }
+
     /// Writes the leader epoch checkpoint immediately.
     pub(crate) fn write_epochs(&mut self) -> Result<(), Fault> {
-        let version = self.epochs_version.current;
-        let text = self.epochs_text();
-        let written = write_epochs(&self.shared.env, &text, version, &self.epochs_written);
-        self.guard(written)?;
-        self.epochs_version.durable = version;
+        let epochs = self.current_epochs();
+        self.guard(epochs.write(&self.shared.env))?;
+        self.epochs_version.durable = epochs.version;
         Ok(())
     }
 
@@ -230,14 +241,11 @@ impl Log {
         if active.is_some() {
             are_indexes_written &= self.guard(unless_full(self.active.write_indexes()))?;
         }
-        let epochs = self.epochs_version.is_dirty().then(|| self.epochs_text());
         Ok(Some(Flush {
             shared: Arc::clone(&self.shared),
             upto,
             generation: self.shared.generation.current(),
-            epochs,
-            epochs_version: self.epochs_version.current,
-            epochs_written: Arc::clone(&self.epochs_written),
+            epochs: self.due_epochs(),
             active,
             with_indexes,
             are_indexes_deferred: !are_indexes_written,

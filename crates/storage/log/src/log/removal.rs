@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use milena_base::{Instant, Offset};
 
-use super::flush::write_epochs;
+use super::flush::DueEpochs;
 use super::{Deletion, Log, Segments, Shared};
 use crate::error::{Fault, unless_full};
 use crate::names::FileKind;
@@ -28,13 +28,6 @@ pub(super) enum EpochsNeed {
     /// It is written first, unless the disk is full.
     Preferred,
     Required,
-}
-
-#[derive(Debug)]
-struct DueEpochs {
-    text: String,
-    version: u64,
-    written: Arc<Mutex<u64>>,
 }
 
 /// The disk's part of a deletion. Any thread can run it, and several can do so at once.
@@ -104,7 +97,7 @@ impl SegmentRemoval {
         let Some(epochs) = &self.epochs else {
             return Ok(());
         };
-        let written = write_epochs(env, &epochs.text, epochs.version, &epochs.written);
+        let written = epochs.write(env);
         match self.epochs_need {
             EpochsNeed::Required => written,
             _ => unless_full(written).map(drop),
@@ -143,17 +136,14 @@ impl Log {
         };
         segments.extend(dropped);
         let epochs_need = epochs_need.max(earlier_need);
-        let is_due = epochs_need != EpochsNeed::None && self.epochs_version.is_dirty();
         self.removal = Some(Arc::new(SegmentRemoval {
             shared: Arc::clone(&self.shared),
             segments,
             start: self.first_segment_base(),
             epochs_need,
-            epochs: is_due.then(|| DueEpochs {
-                text: self.epochs_text(),
-                version: self.epochs_version.current,
-                written: Arc::clone(&self.epochs_written),
-            }),
+            epochs: self
+                .due_epochs()
+                .filter(|_| epochs_need != EpochsNeed::None),
             steps_done: AtomicUsize::new(0),
             step_lock: Mutex::default(),
         }));
