@@ -358,28 +358,6 @@ fn would_mislead(broker: &Broker, caller: &Caller, key: ApiKey) -> bool {
         )
 }
 
-/// Whether handling a request takes about as long as an append. If so, the network thread may run the mailbox's step
-/// itself, instead of waking another thread.
-fn is_quick(key: ApiKey) -> bool {
-    matches!(
-        key,
-        ApiKey::OffsetCommit
-            | ApiKey::OffsetFetch
-            | ApiKey::Heartbeat
-            | ApiKey::InitProducerId
-            | ApiKey::AddPartitionsToTxn
-            | ApiKey::AddOffsetsToTxn
-            | ApiKey::EndTxn
-            | ApiKey::TxnOffsetCommit
-            | ApiKey::DescribeTransactions
-            | ApiKey::InitializeShareGroupState
-            | ApiKey::ReadShareGroupState
-            | ApiKey::WriteShareGroupState
-            | ApiKey::DeleteShareGroupState
-            | ApiKey::ReadShareGroupStateSummary
-    )
-}
-
 /// Whether an API is served on a kind of listener.
 fn is_served(kind: ListenerKind, key: ApiKey) -> bool {
     match served_on(key) {

@@ -10,7 +10,6 @@ use milena_group::GroupShard;
 use milena_protocol::{ErrorResponse, Request, Str};
 use milena_raft::RaftRequest;
 
-use super::is_quick;
 use crate::broker::Broker;
 use crate::events::caller::{Caller, ClientRequest, Operation, Resource, ResponseFilters};
 use crate::events::controller_call::{
@@ -32,7 +31,6 @@ pub(super) fn client_request<R>(
         caller: caller.clone(),
         request,
         filters,
-        is_quick: is_quick(caller.to.api),
     })
 }
 

@@ -25,12 +25,35 @@ impl<K: CoordinatorKind, R: Request<K::Shard>> CoordinatorRequest<K> for ClientR
     }
 
     fn is_quick(&self, dispatcher: &DispatcherOf<K>) -> bool {
-        self.is_quick || dispatcher.is_routine(&self.request)
+        is_always_quick(self.caller.to.api) || dispatcher.is_routine(&self.request)
     }
 
     fn routing_partition(&self, partitions: i32) -> Option<i32> {
         self.request.routing_partition(partitions)
     }
+}
+
+/// Whether every request of an API takes about as long as an append. If so, the network thread may run the mailbox's
+/// step itself, instead of waking another thread. For the other APIs, that depends on the state of the shard
+/// ([`Request::is_routine`]).
+fn is_always_quick(key: ApiKey) -> bool {
+    matches!(
+        key,
+        ApiKey::OffsetCommit
+            | ApiKey::OffsetFetch
+            | ApiKey::Heartbeat
+            | ApiKey::InitProducerId
+            | ApiKey::AddPartitionsToTxn
+            | ApiKey::AddOffsetsToTxn
+            | ApiKey::EndTxn
+            | ApiKey::TxnOffsetCommit
+            | ApiKey::DescribeTransactions
+            | ApiKey::InitializeShareGroupState
+            | ApiKey::ReadShareGroupState
+            | ApiKey::WriteShareGroupState
+            | ApiKey::DeleteShareGroupState
+            | ApiKey::ReadShareGroupStateSummary
+    )
 }
 
 /// `destination` holds the destination of the response and the changes to apply to it.

@@ -340,6 +340,4 @@ pub struct ClientRequest<R> {
     pub caller: Caller,
     pub request: R,
     pub filters: ResponseFilters,
-    /// Whether every request of its API takes about as long as an append, so that a network thread may step the mailbox.
-    pub is_quick: bool,
 }
