@@ -158,6 +158,17 @@ impl Loader {
         self.segments.last().expect("the recovery leaves a segment")
     }
 
+    /// See [`LogReader::recorded_start`](crate::LogReader::recorded_start).
+    fn recorded_start(&self) -> Offset {
+        let start = self.checkpointed_start();
+        let first_base = self.listing.segments.keys().next();
+        if first_base.is_some_and(|base| *base < start) {
+            start
+        } else {
+            Offset::ZERO
+        }
+    }
+
     /// The log start offset in the checkpoint, or 0.
     fn checkpointed_start(&self) -> Offset {
         self.hints.log_start.max(Offset::ZERO)
@@ -256,7 +267,7 @@ impl Loader {
             generation: Generation::new(),
             log_start: AtomicI64::new(start.0),
             stored_start: AtomicI64::new(start.0),
-            recorded_start: self.hints.log_start.max(Offset::ZERO),
+            recorded_start: self.recorded_start(),
             missing_from: AtomicI64::new(Offset::MAX.0),
             log_end: AtomicI64::new(self.active().next_offset().0),
             recovery_point: AtomicI64::new(verified.recovery_point.0),

@@ -25,8 +25,8 @@ impl LogReader {
         Offset(self.shared.stored_start.load(Ordering::Acquire))
     }
 
-    /// The log start offset that the checkpoint had when the log was opened, or 0. It proves a deletion, whereas the
-    /// log start offset also rises if the first segment is lost.
+    /// The log start offset that the checkpoint had when the log was opened, if that was beyond the base of the first
+    /// segment, and otherwise 0. Only a deletion causes that, whereas a lost segment also raises the log start offset.
     pub fn recorded_start(&self) -> Offset {
         self.shared.recorded_start.min(self.log_start())
     }

@@ -323,3 +323,16 @@ fn only_a_mirror_loses_an_empty_segment_after_a_gap() {
         assert_eq!(log.log_end(), Offset(end));
     }
 }
+
+#[test]
+fn only_a_checkpoint_beyond_the_first_segment_proves_a_deletion() {
+    for (checkpoint, recorded) in [(0, 0), (10, 0), (11, 11)] {
+        let fixture = LogFixture::new(small_options());
+        let mut log = fixture.open_new();
+        log.truncate_fully_and_start_at(Offset(10), at(0)).unwrap();
+        append(&mut log, batch(3, 10, 0));
+        drop(log);
+        let (log, _) = fixture.open_after_crash(Offset::ZERO, Offset(checkpoint));
+        assert_eq!(log.reader().recorded_start(), Offset(recorded));
+    }
+}
