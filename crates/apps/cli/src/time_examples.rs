@@ -87,7 +87,8 @@ fn number_example(name: &str, separator: char, unit: &str, value: &str) -> Optio
         "hours" => ("hours", 3_600_000),
         _ => return None,
     };
-    let has_unit = value.ends_with(char::is_alphabetic);
+    // A capital M can mean months.
+    let has_unit = value.ends_with(char::is_alphabetic) && !value.contains('M');
     let millis = iso_duration_ms(value)
         .or_else(|| parse_amount(value, Quantity::Duration(1)).filter(|_| has_unit));
     let is_whole = |millis: &i64| *millis > 0 && millis % unit_ms == 0;

@@ -125,6 +125,11 @@ async fn tunnel(
     };
     let uri = format!("http://{address}").parse::<Uri>();
     let uri = uri.map_err(|error| failed(Error::InvalidRequest(error.to_string())))?;
+    if uri.port_u16() != Some(*port) || address.contains('@') {
+        return Err(failed(Error::InvalidRequest(
+            "it is not a host name".into(),
+        )));
+    }
     let mut tunnel = Tunnel::new(uri, Connector(options.clone()));
     let stream = tunnel.call(target.clone()).await.map(TokioIo::into_inner);
     stream.map_err(|error| failed(Error::transfer(&error)))

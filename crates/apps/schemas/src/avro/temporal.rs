@@ -38,7 +38,11 @@ impl Temporal {
 
     /// `None` if the text is invalid, or more precise than the type.
     pub fn parse(self, text: &str) -> Option<i64> {
-        let parts = DateTimeParts::parse(text)?;
+        // The parser would drop the digits after the ninth.
+        let is_exact = text
+            .split(|c: char| !c.is_ascii_digit())
+            .all(|digits| digits.len() <= 9);
+        let parts = DateTimeParts::parse(text).filter(|_| is_exact && !text.starts_with('-'))?;
         let has_its_parts = matches!(
             (self, parts.date, parts.time, parts.offset),
             (Temporal::Date, Some(_), None, None)

@@ -107,7 +107,9 @@ pub fn parse(text: &str, single: Option<&str>) -> Result<BTreeMap<String, Plan>,
 
     // The file's own separator is the one with which most of it could be read.
     let furthest = invalid_rows.iter().max_by_key(|row| row.position);
-    let line = furthest.map_or("", |row| row.text);
+    let line = furthest
+        .and_then(|row| row.text.lines().next())
+        .unwrap_or("");
     let columns = match single {
         Some(_) => "topic,partition,offset or group,topic,partition,offset",
         None => "group,topic,partition,offset",
@@ -208,7 +210,12 @@ impl Columns {
         }
 
         let group = self.group.map(|index| values[index].as_str()).or(single)?;
-        if self.group.is_some() && !is_spelled_in(group, row.text) {
+        let mut cells = [self.topic, self.partition, self.offset]
+            .map(|index| values[index].trim())
+            .into_iter();
+        if !cells.all(|cell| is_spelled_in(cell, row.text))
+            || self.group.is_some() && !is_spelled_in(group, row.text)
+        {
             return None;
         }
         let topic = Str::copy(values[self.topic].trim());
@@ -218,7 +225,7 @@ impl Columns {
     }
 }
 
-/// The reader accepts misplaced quotes. In a group's name, they would give the row to another group, which skips it.
+/// The reader accepts misplaced quotes. They would change an offset, or give the row to another group, which skips it.
 fn is_spelled_in(value: &str, row: &str) -> bool {
     let is_plain = !value.contains(['"', '\r', '\n']);
     is_plain && row.contains(value) || row.contains(&format!("\"{}\"", value.replace('"', "\"\"")))
@@ -260,6 +267,8 @@ mod tests {
             ("", "\"g,a,0,5"),
             ("g,b,1,2\n", "\"g\" ,a,0,5"),
             ("g,b,1,2\n", " \"g\",a,0,5"),
+            ("", "a,0,\"5\"6"),
+            ("", "g, \"a\", 0, 5"),
             ("", "\"g,a,0,5\n\"g,b,1,2"),
             ("", "\"g,a,0,5\n\"h\",b,1,2"),
             ("a;0;5\n", "b;1;1.234"),
@@ -272,7 +281,8 @@ mod tests {
             ("group,topic,partition,offset\n", "a,0,5"),
         ] {
             let error = parse(&format!("{before}{row}\n"), Some("g")).unwrap_err();
-            assert!(error.starts_with(&format!("The line {row:?} ")), "{error}");
+            let line = row.lines().next().unwrap();
+            assert!(error.starts_with(&format!("The line {line:?} ")), "{error}");
         }
     }
 
