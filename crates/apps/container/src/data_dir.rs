@@ -102,7 +102,16 @@ fn check_among(
         || get(environment, START_EMPTY).is_some_and(|it| it.eq_ignore_ascii_case("true"));
     let has_volume = used.iter().any(|dir| has_data_volume(dir, mounts));
     let mut warnings = Vec::new();
-    for dir in known {
+    // 0.8.0 has stored its data under these names, which differ for characters outside ASCII.
+    let encoded_twice = used
+        .iter()
+        .map(|dir| String::from_iter(dir.bytes().map(char::from)));
+    let encoded_twice = Vec::from_iter(encoded_twice);
+    for dir in known
+        .iter()
+        .copied()
+        .chain(encoded_twice.iter().map(String::as_str))
+    {
         if used
             .iter()
             .any(|used_dir| Path::new(used_dir).starts_with(dir))
@@ -113,7 +122,7 @@ fn check_among(
             if !may_ignore_data {
                 return Err(format!(
                     "the node would start empty, because log.dirs is {dirs}, although {dir} has data. To use that data, \
-                     set log.dirs to {dir}. To start without it, set {START_EMPTY}=true"
+                     move it or set log.dirs to {dir}. To start without it, set {START_EMPTY}=true"
                 ));
             }
             warnings.push(format!(
@@ -400,6 +409,16 @@ mod tests {
         // A node that has its own data restarts without the variable.
         format(&new);
         assert_eq!(check(keys, ""), Ok(vec![warning]));
+    }
+
+    #[test]
+    fn a_node_does_not_start_empty_beside_its_name_in_the_earlier_encoding() {
+        let temp = tempfile::tempdir().unwrap();
+        fs::create_dir(temp.path().join("Ã©")).unwrap();
+        fs::write(temp.path().join("Ã©/meta.properties"), "").unwrap();
+        let keys = pairs(&format!("log.dirs={}/é", temp.path().display()));
+        let error = check_among(&[], &keys, &pairs(""), "").unwrap_err();
+        assert!(error.contains("Ã© has data"), "{error}");
     }
 
     #[test]
