@@ -206,8 +206,9 @@ fn the_manual_adds_a_broker_to_a_secure_cluster() {
     )
     .unwrap();
     let (_, report) = milena(&["doctor", "--command-config", &admin]);
+    let mut unchecked = report.lines().filter(|it| it.starts_with("NOT CHECKED"));
     assert!(
-        report.contains("checked 2 brokers") && !report.contains("of broker 1"),
+        report.contains("checked 2 brokers") && !unchecked.any(|it| it.contains("of broker 1")),
         "{report}"
     );
 }

@@ -1,5 +1,7 @@
 //! Tests that deleted records do not return: DeleteRecords waits for the followers, and a move keeps the log start.
 
+use std::sync::Arc;
+
 use milena_base::{BrokerId, Epoch, ErrorCode, Offset, Uuid};
 use milena_broker::mailbox::{Action, HousekeepingTask};
 use milena_disk::SimDisk;
@@ -15,9 +17,9 @@ use crate::keys::{
 };
 use crate::memory::TOPIC;
 use crate::power::{
-    configure, follower_fetch, hosted, produce, restart_after_power_cut, send, start,
+    DATA, configure, follower_fetch, hosted, produce, restart_after_power_cut, send, start,
 };
-use crate::test_node::TestNode;
+use crate::test_node::{StartOptions, TestNode};
 
 pub fn request(offset: i64, timeout_ms: i32) -> DeleteRecordsRequest {
     DeleteRecordsRequest {
@@ -186,7 +188,7 @@ fn a_checkpoint_keeps_a_deletion_until_its_segments_are_gone() {
     );
 }
 
-/// The other broker leads alone, crashes, and returns with a log that starts and ends at this offset.
+/// The other broker leads alone, crashes, and returns without the records from this offset, at which its log starts.
 fn crash_other_broker(node: &mut TestNode, offset: i64) {
     let heartbeat = |node: &mut TestNode, request| {
         let request = BrokerHeartbeatRequest {
@@ -205,8 +207,9 @@ fn crash_other_broker(node: &mut TestNode, offset: i64) {
         ..Default::default()
     };
     assert!((0..100).any(|_| heartbeat(node, stopping.clone()).should_shut_down));
-    register_process(node, OTHER_BROKER, None, Uuid::from_parts(5, 6), true);
+    register_process(node, OTHER_BROKER, None, Uuid::from_parts(5, 6), false);
     node.advance_ms(100);
+    assert!(!heartbeat(node, BrokerHeartbeatRequest::default()).is_fenced);
 
     let partition = &hosted(node, TOPIC).partition;
     let log = ReportedLog {
@@ -217,6 +220,7 @@ fn crash_other_broker(node: &mut TestNode, offset: i64) {
         recorded_start_offset: offset,
         log_end_offset: offset,
         high_watermark: offset,
+        has_lost_records: true,
         ..Default::default()
     };
     let reporting = BrokerHeartbeatRequest {
@@ -237,13 +241,19 @@ fn a_replica_that_has_missed_a_deletion_stores_it_before_it_leads() {
     drop(node);
     disk.kill();
 
-    let mut node = start(&disk, LONG_SESSION_CONFIG);
-    node.holds = |action| {
-        matches!(
-            action,
-            Action::Housekeeping(HousekeepingTask::ApplyMissedDeletion { .. })
-        )
+    let options = StartOptions {
+        holds: |action| {
+            matches!(
+                action,
+                Action::Housekeeping(HousekeepingTask::ApplyMissedDeletion { .. })
+            )
+        },
+        seed: 2,
+        ..StartOptions::default()
     };
+    let node =
+        TestNode::start_with_options(Arc::new(disk), DATA.as_ref(), LONG_SESSION_CONFIG, options);
+    let mut node = node.when_serving();
     crash_other_broker(&mut node, 2);
     node.advance_ms(10_000);
     let partition = &hosted(&node, TOPIC).partition;

@@ -32,7 +32,7 @@ use crate::memory::{Producer, TOPIC, create_coordinators, first_produce_request}
 use crate::metrics::collect_metrics;
 use crate::test_node::TestNode;
 
-const DATA: &str = "/data";
+pub const DATA: &str = "/data";
 const TRANSACTIONAL_ID: &str = "app";
 pub const COORDINATORS: &str = "offsets.topic.num.partitions=1\noffsets.topic.replication.factor=1\n\
     transaction.state.log.num.partitions=1\ntransaction.state.log.replication.factor=1\n\
