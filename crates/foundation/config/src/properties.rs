@@ -4,8 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use encoding_rs::Encoding;
+use encoding_rs::mem::decode_latin1;
 
-use crate::text::{EncodingError, latin1_text, settings_text};
+use crate::text::{EncodingError, settings_text};
 
 /// An error in a properties file, or in an override on the command line.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -15,6 +16,9 @@ pub enum PropertiesError {
     /// The first line is 1.
     #[error("line {line}: expected four hexadecimal digits after \\u")]
     UnicodeEscape { line: usize },
+    /// UTF-32, or UTF-16 without a mark, puts these into every key, which would then be ignored.
+    #[error("the file has a zero byte; save it as UTF-8")]
+    ZeroCharacter,
     #[error("--override {0}: expected key=value")]
     Override(String),
 }
@@ -37,10 +41,14 @@ impl std::fmt::Debug for Properties {
 impl Properties {
     /// Parses the bytes of a file. A key without a separator has an empty value, as in Java.
     pub fn parse(bytes: &[u8]) -> Result<Properties, PropertiesError> {
-        match Encoding::for_bom(bytes) {
-            Some(_) => Properties::parse_text(&settings_text(bytes)?),
-            None => Properties::parse_text(&latin1_text(bytes)?),
+        let text = match Encoding::for_bom(bytes) {
+            Some(_) => settings_text(bytes)?.into(),
+            None => decode_latin1(bytes),
+        };
+        if text.contains('\0') {
+            return Err(PropertiesError::ZeroCharacter);
         }
+        Properties::parse_text(&text)
     }
 
     /// Parses text that is decoded already.
@@ -225,6 +233,13 @@ fn unicode_escape(chars: &mut std::str::Chars<'_>) -> Option<u16> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_wide_encoding_without_its_mark_is_refused() {
+        for file in [&b"a\0=\0"[..], b"\xff\xfe\0\0a\0\0\0"] {
+            assert_eq!(Properties::parse(file), Err(PropertiesError::ZeroCharacter));
+        }
+    }
 
     fn parse(text: &str) -> Vec<(String, String)> {
         let properties = Properties::parse(text.as_bytes()).unwrap();

@@ -1,11 +1,9 @@
 //! Decodes the text of a settings file. It is UTF-8, unless it begins with the byte-order mark of UTF-16. The mark is not
 //! part of the text, because the first key would otherwise have a wrong name.
 
-use std::borrow::Cow;
 use std::io;
 
 use encoding_rs::UTF_8;
-use encoding_rs::mem::decode_latin1;
 
 /// The bytes of a settings file are not valid in its encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -17,28 +15,16 @@ pub struct EncodingError {
 
 pub fn settings_text(bytes: &[u8]) -> Result<String, EncodingError> {
     let (text, encoding, is_malformed) = UTF_8.decode(bytes);
-    let is_invalid = |c| c == '\0' || is_malformed && c == char::REPLACEMENT_CHARACTER;
-    checked(text, encoding.name(), is_invalid)
-}
-
-/// The encoding of a properties file without a byte-order mark.
-pub(crate) fn latin1_text(bytes: &[u8]) -> Result<String, EncodingError> {
-    checked(decode_latin1(bytes), "ISO 8859-1", |c| c == '\0')
-}
-
-/// No settings file has a zero character. Wider encodings give each key some, so that it would be ignored.
-fn checked(
-    text: Cow<'_, str>,
-    encoding: &'static str,
-    is_invalid: impl Fn(char) -> bool,
-) -> Result<String, EncodingError> {
-    match text.find(is_invalid) {
-        None => Ok(text.into_owned()),
-        Some(at) => Err(EncodingError {
-            line: 1 + text[..at].matches('\n').count(),
-            encoding,
-        }),
+    if !is_malformed {
+        return Ok(text.into_owned());
     }
+    let before = text
+        .chars()
+        .take_while(|c| *c != char::REPLACEMENT_CHARACTER);
+    Err(EncodingError {
+        line: 1 + before.filter(|c| *c == '\n').count(),
+        encoding: encoding.name(),
+    })
 }
 
 /// Like [`settings_text`], for the result of reading a file.
@@ -72,7 +58,5 @@ mod tests {
         let error = |bytes: &[u8]| settings_text(bytes).unwrap_err().to_string();
         assert!(error(b"a\nb\xe9\n").starts_with("line 2 is not valid UTF-8;"));
         assert!(error(b"\xff\xfea\0b").starts_with("line 1 is not valid UTF-16LE;"));
-        assert!(error(b"\xff\xfe\0\0a\0\0\0").ends_with("save the file as UTF-8"));
-        assert!(latin1_text(b"a\0=\0").is_err());
     }
 }

@@ -206,9 +206,7 @@ fn the_manual_adds_a_broker_to_a_secure_cluster() {
     )
     .unwrap();
     let (_, report) = milena(&["doctor", "--command-config", &admin]);
-    let mut unchecked = report.lines().filter(|it| it.starts_with("NOT CHECKED"));
-    assert!(
-        report.contains("checked 2 brokers") && !unchecked.any(|it| it.contains("of broker 1")),
-        "{report}"
-    );
+    let is_unchecked = |it: &str| it.starts_with("NOT CHECKED") && it.contains("of broker 1");
+    assert!(report.contains("checked 2 brokers"), "{report}");
+    assert!(!report.lines().any(is_unchecked), "{report}");
 }
