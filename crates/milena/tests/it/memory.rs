@@ -157,7 +157,9 @@ fn described_configs_take_at_most_a_quarter_of_the_budget() {
 fn a_page_of_records_does_not_keep_their_batches() {
     const PARTITIONS: i32 = 80;
     let [port] = free_ports();
+    // With a large budget, the parallel fetches alone can hold nearly as much as 50 batches.
     let node = NodeDir::new()
+        .with_variable("MILENA_MEMORY_BYTES", "268435456")
         .with("console.listener", &format!("127.0.0.1:{port}"))
         .start();
     let mut wire = Wire::connect(&node.address);
