@@ -256,33 +256,50 @@ impl Dirs {
         (is_same_topic && !self.dirs[index].is_offline()).then_some(index)
     }
 
+    /// A directory that cannot be searched does not count, so `false` is no proof.
     pub(crate) fn contains_partition(&self, index: DirIndex, partition: &TopicPartition) -> bool {
+        self.search(index, partition).unwrap_or(false)
+    }
+
+    fn search(&self, index: DirIndex, partition: &TopicPartition) -> Result<bool, Fault> {
         let log_dir = &self.dirs[index].log_dir;
-        let path = log_dir.partition_path(partition);
-        !log_dir.has_name_conflict(partition)
-            && matches!(self.disk.stat(&path), Ok(Some(stat)) if stat.is_dir)
+        if log_dir.has_name_conflict(partition) {
+            return Ok(false);
+        }
+        let stat = self.disk.stat(&log_dir.partition_path(partition));
+        let stat = stat.map_err(|error| Fault::new(log_dir.path(), error))?;
+        Ok(stat.is_some_and(|stat| stat.is_dir))
     }
 
     /// The one of the `searched` directories that holds a partition's log. `assigned` comes from the metadata.
+    ///
+    /// Errors: a directory cannot be searched. A log that took the place of the one in there could lack records.
     pub(crate) fn find_partition(
         &self,
         partition: &TopicPartition,
         assigned: Uuid,
         searched: &[DirIndex],
-    ) -> Option<DirIndex> {
+    ) -> Result<Option<DirIndex>, Fault> {
         if self.dirs.len() == 1 {
-            return None; // there is no choice
+            return Ok(None); // there is no choice
         }
-        let holds_it = |dir: &DirIndex| {
-            let _io_guard = self.dirs[*dir].health.begin_io();
-            self.contains_partition(*dir, partition)
+        let holds_it = |dir: DirIndex| {
+            let _io_guard = self.dirs[dir].health.begin_io();
+            self.search(dir, partition)
         };
-        let assigned = self.index_of(assigned).filter(|dir| searched.contains(dir));
-        assigned.filter(holds_it).or_else(|| {
-            // A creation that failed and was repeated elsewhere can leave a folder without a topic id.
-            let holders = searched.iter().copied().filter(holds_it);
-            holders.min_by_key(|dir| self.dirs[*dir].log_dir.topic_id_of(partition).is_none())
-        })
+        if let Some(dir) = self.index_of(assigned).filter(|dir| searched.contains(dir))
+            && holds_it(dir)?
+        {
+            return Ok(Some(dir));
+        }
+
+        let mut holders = Vec::new();
+        for &dir in searched {
+            holders.extend(holds_it(dir)?.then_some(dir));
+        }
+        // A creation that failed and was repeated elsewhere can leave a folder without a topic id.
+        let lacks_id = |dir: &DirIndex| self.dirs[*dir].log_dir.topic_id_of(partition).is_none();
+        Ok(holders.into_iter().min_by_key(lacks_id))
     }
 
     /// Whether a partition can be nowhere but in this directory.

@@ -12,6 +12,7 @@ use milena_base::{Now, TopicPartition, Uuid, reached};
 use milena_config::NodeConfig;
 use milena_disk::Disk;
 use milena_log::LogDir;
+use milena_log::names::DirectoryKind;
 use milena_metadata::{Image, Loader, Provenance};
 use milena_node_dirs::metadata_log::{replay_batch, replay_snapshot};
 use milena_raft::{Fault, ReplicatedLog, walk};
@@ -83,7 +84,7 @@ pub(super) fn require_single_broker(config: &NodeConfig, image: &Image) -> Resul
 struct MissingPartitions {
     count: usize,
     example: Option<TopicPartition>,
-    /// The ids of the missing directories.
+    /// The ids of the missing directories. That of a move's source may be unknown.
     directory_ids: BTreeSet<Uuid>,
 }
 
@@ -97,6 +98,9 @@ impl MissingPartitions {
         let node = config.node_id();
         let ids = formatted.iter().filter_map(|dir| dir.meta()?.directory_id);
         let ids: BTreeSet<Uuid> = ids.collect();
+        let folders = formatted.iter().flat_map(|dir| dir.partitions()).flatten();
+        let copies = folders.filter(|folder| folder.kind == DirectoryKind::Future);
+        let moving = BTreeSet::from_iter(copies.map(|folder| folder.partition));
         let mut missing = MissingPartitions::default();
         for topic in image.topics.iter() {
             for (index, partition) in &topic.partitions {
@@ -104,14 +108,16 @@ impl MissingPartitions {
                     continue;
                 };
                 // A partition without an assigned directory is new and may never have been created.
-                if id == Uuid::DIRECTORY_UNASSIGNED || ids.contains(&id) {
+                let is_elsewhere = id != Uuid::DIRECTORY_UNASSIGNED && !ids.contains(&id);
+                let name = TopicPartition::new(topic.name.as_str(), *index);
+                // The metadata names the target of a move before its copy is complete.
+                if !is_elsewhere && !moving.contains(&name) {
                     continue;
                 }
-                let name = TopicPartition::new(topic.name.as_str(), *index);
                 let has_partition = |dir: &&LogDir| is_dir(disk, &dir.partition_path(&name));
                 if !formatted.iter().any(has_partition) {
                     missing.count += 1;
-                    missing.directory_ids.insert(id);
+                    missing.directory_ids.extend(is_elsewhere.then_some(id));
                     missing.example.get_or_insert(name);
                 }
             }
@@ -122,7 +128,8 @@ impl MissingPartitions {
     /// The reason to reject an empty directory, if any. A failed directory may hold the missing partitions.
     fn rejection_reason(self, locked: &[LogDir]) -> Option<String> {
         let failed = locked.iter().filter(|dir| dir.is_failed()).count();
-        let example = self.example.filter(|_| self.directory_ids.len() > failed)?;
+        let missing_dirs = self.directory_ids.len().max(1);
+        let example = self.example.filter(|_| missing_dirs > failed)?;
         reached("an empty log directory where partitions lay");
         Some(format!(
             "{} partitions of this node are in no directory that is available (for example {example})",

@@ -121,6 +121,17 @@ fn an_empty_directory_is_rejected_if_it_held_partitions() {
     assert_eq!(start_on(&disk, &[FIRST_DIR, SECOND_DIR]), Ok(()));
 }
 
+/// The metadata names the target of a move before its copy is complete.
+#[test]
+fn an_empty_directory_is_rejected_if_it_may_be_the_source_of_a_move() {
+    let disk = disk_with_partition();
+    let copy = format!("{SECOND_DIR}/t-0.{:032x}-future", 7);
+    rename(&disk, &format!("{SECOND_DIR}/t-0"), &copy);
+    disk.create_dir_all(Path::new(SPARE_DIR)).unwrap();
+    let message = start_on(&disk, &[FIRST_DIR, SECOND_DIR, SPARE_DIR]).unwrap_err();
+    assert!(message.contains("is its disk mounted?"), "{message}");
+}
+
 /// Formatting it automatically would lose the controller's votes and committed records.
 #[test]
 fn an_empty_metadata_log_directory_is_rejected_with_the_same_hint() {

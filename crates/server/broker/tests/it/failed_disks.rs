@@ -116,6 +116,24 @@ fn a_leader_whose_source_fails_at_the_end_of_a_move_is_replaced() {
 }
 
 #[test]
+fn a_source_that_cannot_be_searched_is_not_replaced_by_its_copy() {
+    let disk = SimDisk::new(1);
+    let node = stalled_move(&disk, &[1], 100);
+    let original = format!("{SOURCE}/{TOPIC}-0");
+    disk.fail(Op::Stat, &original, ErrorKind::Other, u32::MAX);
+    let node = restart(node, &disk, &[SOURCE, TARGET]);
+    assert!(
+        node.parts
+            .broker
+            .partitions
+            .dirs
+            .get(DirIndex(0))
+            .is_offline()
+    );
+    assert_eq!(folders(&disk, "-future"), 1);
+}
+
+#[test]
 fn the_copy_of_a_replica_that_was_removed_meanwhile_is_set_aside() {
     let disk = SimDisk::new(1);
     let mut node = stalled_move(&disk, &[1, OTHER_BROKER], 100);

@@ -158,6 +158,18 @@ impl Publisher {
             self.retries.retry_open(id, None, now);
             return None;
         };
+        let found = match found {
+            Ok(found) => found,
+            Err(fault) => {
+                partitions.on_fault(fault, out);
+                if usable.iter().all(is_online) {
+                    self.retries.retry_open(id, None, now);
+                    return None;
+                }
+                // Each repetition has one directory fewer.
+                return self.choose_dir(id, name, assigned, now, out);
+            }
+        };
 
         let counts = &mut self.partitions_per_dir;
         let chosen = partitions.choose_dir(name, id.topic_id, (recorded, found), &usable, counts);
