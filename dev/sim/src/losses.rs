@@ -104,7 +104,8 @@ impl World {
         target.restores = loss == Loss::Older;
     }
 
-    /// Restarts a node without the indexes of some closed segments of its compacted mixed topics.
+    /// Restarts a node without the indexes of some closed segments of its compacted mixed topics. The file of the purge offset
+    /// looks like an index too.
     pub fn lose_indexes(&mut self, node: usize, suffix: &str, down: Time) {
         let target = &self.nodes[node];
         let mut paths = Vec::new();
@@ -118,9 +119,9 @@ impl World {
                 hosted.partition.reader().segment_base_of(Offset::MAX).0
             );
             let names = target.disk.files(&folder).into_keys();
-            for name in
-                names.filter(|it| it.ends_with(suffix) && *it < active && self.prng.chance(2, 3))
-            {
+            let may_vanish = |name: &String| *name < active || name.starts_with("03");
+            let candidates = names.filter(|it| it.ends_with(suffix) && may_vanish(it));
+            for name in candidates.filter(|_| self.prng.chance(2, 3)) {
                 paths.push(folder.join(name));
             }
         }

@@ -224,13 +224,16 @@ impl Loader {
         tiers
     }
 
-    fn purge_offset(&self) -> PurgeOffset {
-        let assumed = if self.options.cleanup.compact {
-            self.listing.gaps_allowed_to.unwrap_or(self.active().base())
-        } else {
-            Offset::ZERO
-        };
-        PurgeOffset::new(self.listing.purge_offset, assumed)
+    /// Without a file, any offsets that the recovery has not read may have gaps. A copy has those within its segments.
+    fn purge_offset(&self, recovered: &Recovered, verified: &Verified) -> PurgeOffset {
+        match self.listing.purge_offset {
+            Some(stored) => PurgeOffset::stored(stored),
+            None if self.options.cleanup.compact => {
+                let compacted_to = self.listing.gaps_allowed_to.unwrap_or(self.active().base());
+                PurgeOffset::assumed(compacted_to.max(verified.recovery_point), recovered.gap_end)
+            }
+            None => PurgeOffset::assumed(Offset::ZERO, Offset::ZERO),
+        }
     }
 
     fn shared(
@@ -255,7 +258,7 @@ impl Loader {
         Shared {
             unflushed,
             holes: HoleRules::new(self.listing.gaps_allowed_to),
-            purge: self.purge_offset(),
+            purge: self.purge_offset(recovered, verified),
             tiers: self.tiers(),
             stored_findings: Mutex::default(),
             cleanings: Arc::default(),

@@ -8,7 +8,8 @@
 //! The offset is durable before the removal, and before the copied records. It is stored in the name of an empty file
 //! (1234 → `03000000000000001234.txnindex`). Like the [gap marker](crate::log::gaps), that looks like an index without a
 //! segment. Apache Kafka and older versions remove it when they open the log, so it cannot outlast their compactions.
-//! Without the file, a compacted log is assumed to have lost tombstones wherever it may have gaps.
+//! Without the file, a compacted log is assumed to have lost tombstones wherever it may have gaps, so its first append
+//! creates the file.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -45,14 +46,25 @@ pub(crate) struct PurgeOffset {
     value: AtomicI64,
     /// The offset in the name of the file, if there is one. The lock orders the changes of the writer and a cleaning.
     file: Mutex<Option<Offset>>,
+    /// Without a file, the end of the last gap that the start has seen.
+    gap_end: Offset,
 }
 
 impl PurgeOffset {
-    /// `assumed` applies if there is no file.
-    pub(super) fn new(stored: Option<Offset>, assumed: Offset) -> PurgeOffset {
+    pub(super) fn stored(offset: Offset) -> PurgeOffset {
         PurgeOffset {
-            value: AtomicI64::new(stored.unwrap_or(assumed).0),
-            file: Mutex::new(stored),
+            value: AtomicI64::new(offset.0),
+            file: Mutex::new(Some(offset)),
+            gap_end: Offset::ZERO,
+        }
+    }
+
+    /// For a log without the file, which may have gaps below `unread_end`, and has one just below `gap_end`.
+    pub(super) fn assumed(unread_end: Offset, gap_end: Offset) -> PurgeOffset {
+        PurgeOffset {
+            value: AtomicI64::new(unread_end.max(gap_end).0),
+            file: Mutex::new(None),
+            gap_end,
         }
     }
 
@@ -67,6 +79,15 @@ impl PurgeOffset {
     /// Raises the offset durably. This needs no partition lock, so producers do not wait for a cleaning's sync.
     pub(crate) fn raise(&self, env: &Env, to: Offset) -> io::Result<()> {
         self.update(env, |current| current.max(to))
+    }
+
+    /// Changes the offset only in memory, unless there is a file.
+    fn update_assumed(&self, change: impl Fn(Offset) -> Offset) -> bool {
+        let file = self.file();
+        if file.is_none() {
+            self.value.store(change(self.get()).0, Ordering::SeqCst);
+        }
+        file.is_none()
     }
 
     fn update(&self, env: &Env, change: impl Fn(Offset) -> Offset) -> io::Result<()> {
@@ -112,7 +133,7 @@ impl LogReader {
 
 impl Log {
     /// Prepares the append of batches from a log with the purge offset `source`, which is 0 for new batches. This waits
-    /// for the disk if the offset changes, so once for a whole copy.
+    /// for the disk if the offset changes, so at most once for a whole copy.
     pub fn adopt_purge_offset(&mut self, source: Offset) -> Result<(), Fault> {
         self.check_writable()?;
         let end = self.log_end();
@@ -124,30 +145,39 @@ impl Log {
                 current.min(end)
             }
         };
-        let stored = self.shared.purge.update(&self.shared.env, change);
+        let purge = &self.shared.purge;
+        // The first file needs no sync. If a power cut takes it, the recovery reads the new batches and finds their gaps.
+        if self.has_no_append && self.options.cleanup.compact && purge.update_assumed(change) {
+            let kept = self.keep_purge_offset();
+            return self.guard(kept);
+        }
+        let stored = purge.update(&self.shared.env, change);
         self.guard(stored)
     }
 
     /// Like [`Log::adopt_purge_offset`], for a source that does not state its purge offset. Any gap may then have held a
     /// tombstone. `gap_end` is the end of the last gap in the batches, and `committed` the source's high watermark.
     pub fn assume_purged_gap(&mut self, gap_end: Offset, committed: Offset) -> Result<(), Fault> {
-        if !self.options.cleanup.compact || gap_end <= self.shared.purge.get() {
+        if !self.options.cleanup.compact {
             return Ok(());
+        }
+        let current = self.shared.purge.get();
+        if gap_end <= current {
+            return self.adopt_purge_offset(current);
         }
         reached("a follower copies a gap without its leader's purge offset");
         self.adopt_purge_offset(committed)
     }
 
-    /// Limits a purge offset that is only assumed to the high watermark of a log that was just opened.
+    /// Limits a purge offset that is only assumed to the high watermark of a log that was just opened. That can be
+    /// outdated, whereas compaction leaves gaps only in committed records.
     pub fn limit_assumed_purge_offset(&mut self, high_watermark: Offset) {
         let purge = &self.shared.purge;
-        if purge.file().is_none() {
-            purge.value.fetch_min(high_watermark.0, Ordering::SeqCst);
-        }
+        purge.update_assumed(|assumed| assumed.min(high_watermark.max(purge.gap_end)));
     }
 
-    /// Creates the file before the gap marker changes, which would raise the offset that the next start assumes. The
-    /// caller syncs the directory.
+    /// Creates the file before an append or a change of the gap marker, which would raise the offset that the next start
+    /// assumes. It is durable after the next flush.
     pub(super) fn keep_purge_offset(&self) -> io::Result<()> {
         let purge = &self.shared.purge;
         if !self.options.cleanup.compact && purge.get() == Offset::ZERO {
@@ -161,6 +191,7 @@ impl Log {
                 &mut file,
                 purge.get(),
             ))?;
+            self.shared.unflushed.dir.mark_changed();
         }
         Ok(())
     }

@@ -52,6 +52,8 @@ pub(crate) struct Rebuilt<'a> {
     pub producers: &'a mut ProducerState,
     pub epochs: &'a mut LeaderEpochs,
     pub log_start: Offset,
+    /// The offset after the last gap before or within a batch.
+    pub gap_end: &'a mut Offset,
 }
 
 impl Rebuilt<'_> {
@@ -77,11 +79,18 @@ pub(crate) fn check_segment(
     rebuilt: &mut Rebuilt<'_>,
 ) -> io::Result<Checked> {
     let interval = options.index_interval_bytes;
+    let mut next = from;
     segment.check_batches(from, interval, |segment, batch| {
         rebuilt.note_epoch(batch);
         if batch.last_offset < from {
             return Ok(());
         }
+        if batch.is_sparse() {
+            *rebuilt.gap_end = batch.last_offset + 1;
+        } else if batch.base_offset > next {
+            *rebuilt.gap_end = batch.base_offset;
+        }
+        next = batch.last_offset + 1;
         if let Some(producer) = producer_batch_of(segment, batch)?
             && let Some(txn) = rebuilt.producers.apply(&producer)
         {

@@ -33,6 +33,7 @@ pub(crate) struct BatchView {
     is_control: bool,
     is_transactional: bool,
     is_old_wrapper: bool,
+    is_sparse: bool,
 }
 
 impl BatchView {
@@ -43,6 +44,11 @@ impl BatchView {
     /// A batch that compaction has emptied consists of its header. That is impossible in formats 0 and 1.
     pub(crate) fn has_records(&self) -> bool {
         self.magic < 2 || self.size as usize > HEADER_BYTES
+    }
+
+    /// Whether some of its offsets have no record.
+    pub(crate) fn is_sparse(&self) -> bool {
+        self.is_sparse
     }
 
     pub(crate) fn is_control(&self) -> bool {
@@ -106,6 +112,7 @@ impl BatchView {
             producer_epoch: header.producer_epoch(),
             base_sequence: header.base_sequence(),
             is_control: header.is_control(),
+            is_sparse: !is_old && !header.is_dense(),
             is_transactional: header.is_transactional(),
             is_old_wrapper: is_old && header.compression() != Ok(Compression::None),
         })

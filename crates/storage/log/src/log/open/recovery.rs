@@ -41,6 +41,8 @@ pub(super) struct Recovered {
     pub bases: Vec<Offset>,
     /// The last of them, if its indexes were rebuilt from the first batch on.
     pub rebuilt: Option<Offset>,
+    /// The offset after the last gap in the batches that were read.
+    pub gap_end: Offset,
     pub report: Opened,
 }
 
@@ -212,6 +214,7 @@ impl Recovery<'_> {
         let mut rebuilt = Rebuilt {
             producers,
             log_start: log.checkpointed_start(),
+            gap_end: &mut self.done.gap_end,
             epochs: &mut log.epochs.entries,
         };
         let checked = check_segment(segment, from, &log.options, &mut rebuilt)?;

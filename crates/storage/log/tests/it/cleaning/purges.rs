@@ -144,3 +144,47 @@ fn a_copied_tombstone_outlasts_its_value_although_it_has_expired() {
         assert_eq!(dump(&log)[0], expected);
     }
 }
+
+/// A log that has copied the batches at the offsets 1 and 3 into its active segment, from a source that has removed a
+/// tombstone at offset 2.
+fn copy_with_gaps(fixture: &LogFixture) -> Log {
+    let mut log = fixture.open_new();
+    log.adopt_purge_offset(Offset(3)).unwrap();
+    for offset in [1, 3] {
+        let mut copied = batch(1, 10, 1_000);
+        copied.stamp(Offset(offset), milena_base::Epoch(0), None);
+        log.append_as_follower(&[copied], at(2_000)).unwrap();
+    }
+    log
+}
+
+#[test]
+fn without_the_file_the_gaps_within_a_segment_count() {
+    let fixture = LogFixture::new(compacted());
+    copy_with_gaps(&fixture).close_cleanly(at(2_000)).unwrap();
+    remove_purge_file(&fixture);
+    assert_eq!(purge_offset(&fixture.open_new()), 4);
+
+    // After a power cut, no high watermark may be stored yet.
+    let (mut log, _) = fixture.open_after_crash(Offset::ZERO, Offset::ZERO);
+    log.limit_assumed_purge_offset(Offset::ZERO);
+    assert_eq!(purge_offset(&log), 3);
+}
+
+#[test]
+fn a_first_copy_waits_for_no_sync() {
+    let disk = SimDisk::new(1);
+    let fixture = LogFixture::simulated(&disk, compacted());
+    let mut log = fixture.open_new();
+    let before = disk.calls(milena_disk::Op::SyncDir);
+    log.adopt_purge_offset(Offset(3)).unwrap();
+    assert_eq!(disk.calls(milena_disk::Op::SyncDir), before);
+}
+
+#[test]
+fn a_restart_does_not_raise_it_for_a_log_that_was_never_cleaned() {
+    let (fixture, mut log) = new_log();
+    put(&mut log, &[("a", "1")]);
+    log.close_cleanly(at(2_000)).unwrap();
+    assert_eq!(purge_offset(&fixture.open_new()), 0);
+}
