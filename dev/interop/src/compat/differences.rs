@@ -148,6 +148,8 @@ operators see during a failure.
 | A producer alternates between topic names and ids after it has skipped sequence numbers at a new leader | appends each batch that is in sequence | can return NOT_LEADER_OR_FOLLOWER once more, because it tracks rejected batches separately by name and by id |
 | A producer has skipped sequence numbers at a new leader, which loses and regains the leadership within 30 s | appends each batch that is in sequence | can return NOT_LEADER_OR_FOLLOWER once more, because it still expects the retry of the rejected batch |
 | A producer repeats one of its last five batches after a restart of the leader | may remember only the last one | remembers all five, so `kafka-dump-log.sh` prints up to five lines for a producer of a snapshot |
+| A producer repeats one of its last five batches after their deletion, and after a restart or a move between directories | can store it again | recognizes it, and keeps the producer snapshot of the segment with the log start offset |
+| A producer's timestamps are older than `producer.id.expiration.ms` | forgets the producer at the next check or start, and stores its retry again | forgets it at the second check after its last batch or the start |
 | A producer repeats a batch that precedes its last five | returns OUT_OF_ORDER_SEQUENCE_NUMBER, after which Java's producer writes it twice | returns the batch's offsets if it [finds it in the log](docs/concepts/acks.md#retries-and-duplicates) |
 | A batch of several gzip members or snappy streams, or with bytes after its LZ4 frame | stores it, and librdkafka cannot read it | compresses it again |
 | The broker compresses a batch with zstd | | writes a smaller batch, so more batches can fit into a fetch |

@@ -394,7 +394,7 @@ impl Log {
         }
     }
 
-    /// Sets the log start offset, and forgets the epochs and the producer state below it.
+    /// Sets the log start offset, and forgets the epochs and the ended transactions below it.
     pub(super) fn apply_log_start(&mut self, offset: Offset) {
         self.set_log_start(offset);
         self.update_epochs(|epochs| epochs.truncate_from_start(offset));
@@ -402,7 +402,9 @@ impl Log {
         if self.producers.end() < offset {
             self.producers.set_end(offset);
         }
-        self.snapshots.set_start(offset);
+        if self.producers.entries().len() == 0 {
+            self.snapshots.set_start(offset);
+        }
         self.publish_first_unstable();
     }
 

@@ -28,7 +28,7 @@ use milena_disk::{Disk, Generation};
 use crate::error::Fault;
 use crate::log::compacted_txns::StoredBatches;
 use crate::log::recover::load_producers;
-use crate::log::snapshots::ProducerSnapshots;
+use crate::log::snapshots::{ProducerSnapshots, producers_start};
 use crate::log::{HoleRules, Log, PurgeOffset, Segments, Shared, Tiers, Unflushed, Versions};
 use crate::options::LogOptions;
 use crate::producers::ProducerState;
@@ -196,23 +196,16 @@ impl Loader {
         start.min(self.local_start()).max(self.checkpointed_start())
     }
 
+    fn producers_start(&self) -> Offset {
+        producers_start(&self.segments, self.start())
+    }
+
     /// The producer states at `end`, from the newest snapshot and the batches of the first `count` segments.
-    fn load_producers(
-        &mut self,
-        count: usize,
-        start: Offset,
-        end: Offset,
-    ) -> io::Result<ProducerState> {
+    fn load_producers(&mut self, count: usize, end: Offset) -> io::Result<ProducerState> {
+        let start = self.producers_start();
         let segments = &self.segments[..count];
-        load_producers(
-            &self.env,
-            StoredBatches::new(segments, self.listing.gaps_allowed_to, &self.options),
-            &mut self.snapshots,
-            &self.options,
-            start,
-            end,
-            self.now,
-        )
+        let stored = StoredBatches::new(segments, self.listing.gaps_allowed_to, &self.options);
+        load_producers(&self.env, stored, &mut self.snapshots, start, end)
     }
 
     fn tiers(&self) -> Tiers {

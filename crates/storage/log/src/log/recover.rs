@@ -3,14 +3,14 @@
 use std::io;
 use std::sync::Arc;
 
-use milena_base::{Epoch, Now, Offset};
+use milena_base::{Epoch, Offset};
 use milena_records::HEADER_BYTES;
 
 use crate::epochs::LeaderEpochs;
 use crate::error::unless_full;
 use crate::log::Log;
 use crate::log::compacted_txns::StoredBatches;
-use crate::log::snapshots::ProducerSnapshots;
+use crate::log::snapshots::{ProducerSnapshots, producers_start};
 use crate::marker;
 use crate::options::LogOptions;
 use crate::producers::{ProducerBatch, ProducerState};
@@ -110,13 +110,10 @@ pub(crate) fn load_producers(
     env: &Env,
     stored: StoredBatches<'_>,
     snapshots: &mut ProducerSnapshots,
-    options: &LogOptions,
-    log_start: Offset,
+    start: Offset,
     end: Offset,
-    now: Now,
 ) -> io::Result<ProducerState> {
-    let expiration_ms = options.producer_id_expiration_ms;
-    let mut state = snapshots.load_latest(env, log_start, end, now.wall, expiration_ms)?;
+    let mut state = snapshots.load_latest(env, start, end)?;
     replay_to(stored, &mut state, end)?;
     Ok(state)
 }
@@ -209,21 +206,14 @@ impl Log {
     }
 
     /// The producer states at the log end offset after a truncation.
-    pub(crate) fn rebuild_producers(&mut self, now: Now) -> io::Result<()> {
+    pub(crate) fn rebuild_producers(&mut self) -> io::Result<()> {
         let env = Arc::clone(&self.shared.env);
-        let start = self.log_start();
+        let segments = self.shared.segments.load_full();
+        let start = producers_start(&segments, self.log_start());
         let end = self.log_end();
         self.snapshots.remove_outside(&env, start, end)?;
-        let segments = self.shared.segments.load_full();
-        self.producers = load_producers(
-            &env,
-            self.stored_batches(&segments),
-            &mut self.snapshots,
-            &self.options,
-            start,
-            end,
-            now,
-        )?;
+        let stored = self.stored_batches(&segments);
+        self.producers = load_producers(&env, stored, &mut self.snapshots, start, end)?;
         unless_full(self.snapshots.take(&env, &self.producers))?;
         Ok(())
     }

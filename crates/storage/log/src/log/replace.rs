@@ -8,6 +8,7 @@ use milena_base::Now;
 
 use crate::error::Fault;
 use crate::log::Log;
+use crate::producers::ProducerEntry;
 use crate::reader::LogReader;
 
 impl Log {
@@ -42,12 +43,13 @@ impl Log {
     }
 
     /// Takes over the state of `other`, which holds the same records: its options, its log start and log end offset,
-    /// and its leader epochs. The last epoch may have no record yet. The caller flushes this log afterwards.
+    /// its producers and its leader epochs. The last epoch may have no record yet. The caller flushes this log afterwards.
     pub fn take_state_of(&mut self, other: &Log, now: Now) -> Result<(), Fault> {
         self.adopt_purge_offset(other.reader().purge_offset())?;
         if self.log_end() < other.log_end() {
             drop(self.roll_at(other.log_end(), now)?);
         }
+        self.take_producers_of(other, now)?;
         self.raise_log_start(other.log_start());
         if let Some(missing) = other.reader().missing_start() {
             self.mark_missing_from(missing.offsets.start);
@@ -63,5 +65,21 @@ impl Log {
             .clone_from(&other.epochs_before_deletion);
         self.shared.record_truncation(other.shared.truncated_to());
         Ok(())
+    }
+
+    /// A copy lacks the batches that were deleted, which their producers may still retry. A recovery could not find those
+    /// either, so the snapshot of a new segment stores them.
+    fn take_producers_of(&mut self, other: &Log, now: Now) -> Result<(), Fault> {
+        let is_known = |entry: &ProducerEntry| self.producer(entry.producer_id) == Some(entry);
+        if other.active_producers().all(is_known) {
+            return Ok(());
+        }
+        drop(self.roll(now)?);
+        self.producers.clone_from(&other.producers);
+        self.producers.set_end(self.log_end());
+        self.publish_first_unstable();
+        let written = self.snapshots.write(&self.shared.env, &self.producers);
+        self.shared.unflushed.dir.mark_changed();
+        self.guard(written)
     }
 }

@@ -16,8 +16,8 @@ impl Log {
         self.roll_at(self.log_end(), now)
     }
 
-    /// Like [`Log::roll`], for a caller that deletes all records next. The indexes are then dispensable, and so is the
-    /// producer snapshot, because a start removes one at the log start offset. So this works on a full disk.
+    /// Like [`Log::roll`], for a caller that deletes all records next. It also works on a full disk, without the indexes
+    /// and the producer snapshot.
     pub(crate) fn roll_for_deletion(&mut self, now: Now) -> Result<Option<Flush>, Fault> {
         self.check_writable()?;
         let base = self.log_end();

@@ -5,14 +5,23 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use milena_base::{Offset, Timestamp, reached};
+use milena_base::{Offset, reached};
 use milena_disk::{OpenMode, read_all};
 
 use crate::names::FileKind;
 use crate::producers::{
     ProducerEntry, ProducerState, SNAPSHOT_BYTES_MAX, format_snapshot, parse_snapshot,
 };
-use crate::segment::{Env, rename_file_to_deleted};
+use crate::reader::floor;
+use crate::segment::{Env, Segment, rename_file_to_deleted};
+
+/// The offset from which snapshots and batches count for the producer states. A producer can retry a batch that was
+/// already deleted, so this includes the whole segment with the log start offset. Earlier segments may be incomplete,
+/// because a deletion does not flush them.
+pub(crate) fn producers_start(segments: &[Arc<Segment>], log_start: Offset) -> Offset {
+    let first = segments.get(floor(segments, log_start));
+    first.map_or(log_start, |first| first.base().min(log_start))
+}
 
 /// Snapshot files that are not synced yet, by offset. Each has a number, since a file may be written again while a
 /// flush is still syncing the old one.
@@ -101,8 +110,7 @@ impl ProducerSnapshots {
             .try_for_each(|offset| self.remove(env, offset))
     }
 
-    /// Removes the snapshots at or below the log start offset, and those above the log end offset. Kafka does the same
-    /// (`ProducerStateManager.truncateAndReload`), so the producer states begin again at the log start offset.
+    /// Removes the snapshots below `start` ([`producers_start`]), and those above `end`.
     pub(crate) fn remove_outside(
         &mut self,
         env: &Env,
@@ -113,7 +121,7 @@ impl ProducerSnapshots {
             .offsets
             .iter()
             .copied()
-            .filter(|offset| *offset > end || *offset <= start)
+            .filter(|offset| *offset > end || *offset < start)
             .collect();
         outside
             .into_iter()
@@ -156,30 +164,23 @@ impl ProducerSnapshots {
     }
 
     /// Loads the newest snapshot up to `end`. A damaged one is removed, and the one before it is tried. Without any
-    /// snapshot, the producer states are empty and begin at `log_start`.
+    /// snapshot, the producer states are empty and begin at `start`.
     pub(crate) fn load_latest(
         &mut self,
         env: &Env,
-        log_start: Offset,
+        start: Offset,
         end: Offset,
-        now: Timestamp,
-        expiration_ms: i64,
     ) -> io::Result<ProducerState> {
         while let Some(offset) = self.newest(end) {
             if let Some(entries) = read_snapshot(env, offset)? {
                 self.last = offset;
-                return Ok(ProducerState::from_snapshot(
-                    entries,
-                    offset,
-                    now,
-                    expiration_ms,
-                ));
+                return Ok(ProducerState::from_snapshot(entries, offset));
             }
             reached("a damaged producer snapshot is ignored");
             self.remove(env, offset)?;
         }
-        self.last = log_start;
-        Ok(ProducerState::starting_at(log_start))
+        self.last = start;
+        Ok(ProducerState::starting_at(start))
     }
 
     /// Writes a snapshot if the producer states have changed since the last one. A later flush syncs it. Returns
@@ -222,7 +223,7 @@ impl ProducerSnapshots {
         self.unsynced.clone()
     }
 
-    /// The log start offset has moved.
+    /// The log start offset has moved, and there are no producers that would need a snapshot there.
     pub(crate) fn set_start(&mut self, log_start: Offset) {
         self.last = self.offsets.last().copied().unwrap_or(log_start);
     }

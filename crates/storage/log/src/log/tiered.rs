@@ -325,7 +325,7 @@ impl Log {
             match read_snapshot(&env, offset)? {
                 Some(entries) if offset == base => return Ok(entries),
                 Some(entries) => {
-                    state = ProducerState::from_snapshot(entries, offset, Timestamp(0), i64::MAX);
+                    state = ProducerState::from_snapshot(entries, offset);
                     break;
                 }
                 None => newest = self.snapshots.newest(offset - 1),
@@ -406,8 +406,7 @@ impl Log {
         if planted(Plant::RemoteStartWithoutState) {
             entries.clear();
         }
-        let expiration_ms = self.options.producer_id_expiration_ms;
-        let producers = ProducerState::from_snapshot(entries, state.end, now.wall, expiration_ms);
+        let producers = ProducerState::from_snapshot(entries, state.end);
         self.check_space_for_state(&producers)?;
 
         let result = self.replace_by_remote(state, producers, now);

@@ -121,7 +121,7 @@ impl Log {
         let start = self.log_start().min(offset);
         self.set_log_start(start);
         if !planted(Plant::Kafka12153) {
-            let rebuilt = self.rebuild_producers(now);
+            let rebuilt = self.rebuild_producers();
             self.guard(rebuilt)?;
         }
         self.publish_first_unstable();

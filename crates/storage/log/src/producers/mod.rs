@@ -38,6 +38,8 @@ pub struct ProducerState {
     unreplicated: BTreeMap<Offset, Offset>,
     /// All batches below this offset are included.
     end: Offset,
+    /// The value of `end` at the last call of [`ProducerState::expire`].
+    checked_end: Offset,
 }
 
 /// What [`ProducerState::roll_back`] needs to undo some batches.
@@ -56,18 +58,10 @@ impl ProducerState {
         }
     }
 
-    /// The state from a snapshot at `end`, without the producers that have expired.
-    pub fn from_snapshot(
-        entries: Vec<ProducerEntry>,
-        end: Offset,
-        now: Timestamp,
-        expiration_ms: i64,
-    ) -> ProducerState {
+    /// The state from a snapshot at `end`.
+    pub fn from_snapshot(entries: Vec<ProducerEntry>, end: Offset) -> ProducerState {
         let mut state = ProducerState::starting_at(end);
         for entry in entries {
-            if is_expired(&entry, now, expiration_ms) {
-                continue;
-            }
             if let Some(first) = entry.txn_first_offset {
                 state.ongoing.insert(first, entry.producer_id);
             }
@@ -214,15 +208,18 @@ impl ProducerState {
     }
 
     /// Forgets the producers that have sent nothing for `expiration_ms`, unless they have an open transaction.
+    ///
+    /// The client chooses a batch's timestamp, which can be days old in a backfill. A batch that was appended or loaded
+    /// since the last call therefore keeps its producer, which may still retry it.
     pub fn expire(&mut self, now: Timestamp, expiration_ms: i64) {
-        self.producers
-            .retain(|_, entry| !is_expired(entry, now, expiration_ms));
+        let checked_end = std::mem::replace(&mut self.checked_end, self.end);
+        self.producers.retain(|_, entry| {
+            let last_batch = entry.last_batch();
+            entry.txn_first_offset.is_some()
+                || last_batch.is_some_and(|batch| batch.last_offset >= checked_end)
+                || now.0.saturating_sub(entry.last_timestamp.0) < expiration_ms
+        });
     }
-}
-
-fn is_expired(entry: &ProducerEntry, now: Timestamp, expiration_ms: i64) -> bool {
-    entry.txn_first_offset.is_none()
-        && now.0.saturating_sub(entry.last_timestamp.0) >= expiration_ms
 }
 
 #[cfg(test)]

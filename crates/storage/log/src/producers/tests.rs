@@ -155,7 +155,7 @@ fn markers_of_old_epochs_and_coordinators_are_refused() {
 }
 
 #[test]
-fn a_snapshot_restores_all_producers_except_expired_ones() {
+fn a_loaded_producer_expires_at_the_second_check_unless_its_transaction_is_open() {
     let mut state = ProducerState::default();
     state.apply(&transactional(0, 10));
     let mut other = batch(0, 0, 11);
@@ -163,10 +163,13 @@ fn a_snapshot_restores_all_producers_except_expired_ones() {
     state.apply(&other);
     let bytes = format_snapshot(state.entries());
     let entries = parse_snapshot(&bytes).expect("own bytes");
-    let loaded = ProducerState::from_snapshot(entries.clone(), Offset(12), Timestamp(1500), 1000);
+    let mut loaded = ProducerState::from_snapshot(entries, Offset(12));
+    loaded.expire(Timestamp(2000), 1000);
     assert_eq!(loaded.entries().len(), 2);
     assert_eq!(loaded.first_unstable_offset(), Some(Offset(10)));
-    let loaded = ProducerState::from_snapshot(entries, Offset(12), Timestamp(2000), 1000);
+    loaded.expire(Timestamp(1999), 1000);
+    assert_eq!(loaded.entries().len(), 2);
+    loaded.expire(Timestamp(2000), 1000);
     let remaining: Vec<i64> = loaded.entries().map(|entry| entry.producer_id).collect();
     assert_eq!(remaining, [7], "an open transaction never expires");
 }

@@ -420,9 +420,8 @@ fn truncation_invalidates_slices_and_drops_removed_batches() {
     assert_eq!(log.active_producers().len(), 0);
 }
 
-/// Only snapshots above the log start offset stay, as in `ProducerStateManager.truncateAndReload`.
 #[test]
-fn truncation_drops_producers_below_the_log_start_offset() {
+fn truncation_keeps_producers_below_the_log_start_offset() {
     let fixture = LogFixture::new(small_options());
     let mut log = fixture.open_new();
     append(&mut log, producer_batch(3, 0, 0, 1, true));
@@ -437,8 +436,9 @@ fn truncation_drops_producers_below_the_log_start_offset() {
         .active_producers()
         .map(|entry| entry.producer_id)
         .collect();
-    assert_eq!(remaining, [5]);
-    assert_eq!(log.reader().last_stable_offset(Offset(3)), Offset(3));
+    assert_eq!(remaining, [3, 4, 5]);
+    // The transaction is still open, as it was before the truncation.
+    assert_eq!(log.reader().last_stable_offset(Offset(3)), Offset(2));
 }
 
 #[test]

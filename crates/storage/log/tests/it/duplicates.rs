@@ -1,9 +1,10 @@
-//! Retries of batches that are older than the five that the producer state remembers.
+//! Retries of batches that are deleted, have old timestamps, or are older than the five that the producer state
+//! remembers.
 
 use std::assert_matches;
 
 use milena_base::{ErrorCode, Offset, Prng};
-use milena_log::{AppendError, AppendOrigin, DeletionRequest, Log, LogOptions};
+use milena_log::{AppendError, AppendOrigin, DeletionRequest, Log, LogOptions, OpenHints};
 use milena_records::{BatchBuilder, Compression};
 
 use crate::harness::*;
@@ -119,4 +120,76 @@ fn other_records_with_an_old_sequence_number_are_no_retry() {
         );
         assert_eq!(retry(&mut log, 1, 0, 1), Ok(Offset(0)));
     }
+}
+
+/// Three batches of one producer, with a roll after each of the offsets in `rolls`, of which `deleted` are deleted.
+fn with_deleted_batches(fixture: &LogFixture, rolls: &[i32], deleted: i64) -> Log {
+    let mut log = fixture.open_new();
+    for sequence in 0..3 {
+        append(&mut log, producer_batch(1, 0, sequence, 1, false));
+        if rolls.contains(&sequence) {
+            drop(log.roll(at(1_000)).unwrap());
+        }
+    }
+    log.advance_log_start(&DeletionRequest(Offset(deleted)));
+    log
+}
+
+fn recognizes_all_three(log: &mut Log) -> bool {
+    (0..3).all(|sequence| retry(log, 1, sequence, 1) == Ok(Offset(sequence.into())))
+}
+
+#[test]
+fn deleted_batches_are_recognized_after_a_restart() {
+    for rolls in [&[][..], &[0], &[0, 1], &[2]] {
+        for (deleted, clean) in [1, 2, 3]
+            .into_iter()
+            .flat_map(|it| [(it, true), (it, false)])
+        {
+            let fixture = LogFixture::new(small_options());
+            let log = with_deleted_batches(&fixture, rolls, deleted);
+            if clean {
+                log.close_cleanly(at(1_000)).unwrap();
+            }
+            let (mut log, _) = fixture.open(OpenHints {
+                clean,
+                recovery_point: Offset::ZERO,
+                log_start: Offset(deleted),
+            });
+            assert!(
+                recognizes_all_three(&mut log),
+                "{rolls:?} {deleted} {clean}"
+            );
+        }
+    }
+}
+
+#[test]
+fn deleted_batches_are_recognized_after_a_move_and_a_crash() {
+    let source_fixture = LogFixture::new(small_options());
+    let source = with_deleted_batches(&source_fixture, &[], 3);
+    let fixture = LogFixture::new(small_options());
+    let mut copy = fixture.open_new();
+    copy.truncate_fully_and_start_at(Offset(3), at(1_000))
+        .unwrap();
+    copy.take_state_of(&source, at(1_000)).unwrap();
+    assert!(recognizes_all_three(&mut copy));
+
+    drop(copy);
+    let (mut copy, _) = fixture.open_after_crash(Offset(3), Offset(3));
+    assert!(recognizes_all_three(&mut copy));
+}
+
+#[test]
+fn a_batch_with_an_old_timestamp_is_recognized_until_the_second_check() {
+    let fixture = LogFixture::new(small_options());
+    let mut log = fixture.open_new();
+    let much_later = at(1 << 40).wall;
+    for sequence in 0..3 {
+        append(&mut log, producer_batch(1, 0, sequence, 1, false));
+        log.expire_producers(much_later);
+    }
+    assert!(recognizes_all_three(&mut log));
+    log.expire_producers(much_later);
+    assert!(log.producer(1).is_none());
 }

@@ -97,7 +97,7 @@ impl Recovery<'_> {
         // Snapshots outside of the log are removed first. A recovery that begins again after an interruption then
         // finds the same snapshots.
         log.snapshots
-            .remove_outside(&log.env, log.start(), Offset::MAX)?;
+            .remove_outside(&log.env, log.producers_start(), Offset::MAX)?;
 
         // The segment with the recovery point is the first that may be unflushed.
         let point = log.hints.recovery_point;
@@ -268,17 +268,12 @@ impl Recovery<'_> {
         {
             // If this recovery is interrupted, the next one must not use a half-written index. Without the snapshot, it
             // begins at the start of the segment.
-            log.snapshots.remove_outside(&log.env, log.start(), base)?;
+            log.snapshots
+                .remove_outside(&log.env, log.producers_start(), base)?;
             log.env.disk.sync_dir(&log.env.dir())?;
             return Ok(None);
         }
-        let mut producers = log.snapshots.load_latest(
-            &log.env,
-            log.checkpointed_start(),
-            point,
-            log.now.wall,
-            log.options.producer_id_expiration_ms,
-        )?;
+        let mut producers = log.snapshots.load_latest(&log.env, base, point)?;
         // A damaged snapshot is ignored, and an earlier one was loaded.
         let is_intact = Some(producers.end()) == snapshot;
         if is_intact {
@@ -292,12 +287,12 @@ impl Recovery<'_> {
 
     /// The producer states at the beginning of a segment that will be recovered.
     fn producers_at(&mut self, index: usize) -> io::Result<ProducerState> {
-        if let Some(producers) = self.done.producers.take() {
-            return Ok(producers);
-        }
-        let start = self.log.checkpointed_start();
         let base = self.log.segments[index].base();
-        self.log.load_producers(index, start, base)
+        match self.done.producers.take() {
+            // The states after deleted segments are unreliable, because a power cut may have taken a marker there.
+            Some(producers) if base > self.log.checkpointed_start() => Ok(producers),
+            _ => self.log.load_producers(index, base),
+        }
     }
 
     fn drop_segments_from(&mut self, index: usize) -> io::Result<()> {

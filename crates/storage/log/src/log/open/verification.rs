@@ -121,12 +121,12 @@ impl Loader {
         recovered: Option<ProducerState>,
         end: Offset,
     ) -> io::Result<ProducerState> {
-        let start = self.start();
+        let start = self.producers_start();
         self.snapshots.remove_outside(&self.env, start, end)?;
         if let Some(producers) = recovered.filter(|state| state.end() == end) {
             return Ok(producers);
         }
-        let producers = self.load_producers(self.segments.len(), start, end)?;
+        let producers = self.load_producers(self.segments.len(), end)?;
         unless_full(self.snapshots.take(&self.env, &producers))?;
         Ok(producers)
     }

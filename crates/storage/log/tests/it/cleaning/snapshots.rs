@@ -33,7 +33,9 @@ fn after_compaction(commit: bool, overwritten: &[(&str, &str)]) -> (LogFixture, 
     end_txn(&mut log, 7, commit);
     put(&mut log, overwritten);
     roll(&mut log);
-    log.expire_producers(at(1 << 40).wall);
+    for _ in 0..2 {
+        log.expire_producers(at(1 << 40).wall);
+    }
     clean_at(&mut log, &[2_000, 4_000, 6_000]);
     (fixture, log)
 }
