@@ -270,6 +270,12 @@ impl Partition {
                 result.remote_bound = Some(bound);
                 Ok(())
             }
+            // A file has vanished. A consumer would reset its position, although another replica may have the records.
+            Err(ReadError::OutOfRange)
+                if (reader.log_start()..=reader.log_end()).contains(&request.offset) =>
+            {
+                Err(ErrorCode::KafkaStorageError.into())
+            }
             read => Ok(read?),
         }
     }

@@ -243,3 +243,24 @@ fn a_copy_that_lacks_hidden_batches_does_not_replace_its_log() {
     let replaced = partition.replace_log(&mut copy, |_, _| Ok(()), now());
     assert_matches!(replaced, Err(CopyError::Unreadable(_)));
 }
+
+#[test]
+fn a_file_that_vanishes_under_a_running_leader_resets_no_consumer() {
+    let disk = SimDisk::new(1);
+    let mut log = partition_on(&disk, LogOptions::default())
+        .take_log()
+        .unwrap();
+    let batch = records(4, 1_000).build();
+    log.append_as_leader(batch, Epoch(0), AppendOrigin::Client, now())
+        .unwrap();
+    log.close_cleanly(now()).unwrap();
+
+    let leader = partition_on(&disk, LogOptions::default());
+    leader.lead(&assignment(1, 1, &[1]), now());
+    disk.remove_file(&FileKind::Log.path(Path::new("/t-0"), Offset::ZERO))
+        .unwrap();
+    assert_matches!(
+        leader.read(request(0, CONSUMER)),
+        Err(ReadFailure::Code(ErrorCode::KafkaStorageError))
+    );
+}
