@@ -12,15 +12,15 @@
 //! A new leader does not know what the previous one has rejected. For a few seconds after its election, it assumes that
 //! any gap in a producer's sequence numbers is such a batch, and returns a retriable error.
 //!
-//! A log without any record expects sequence 0 (KAFKA-15591), and rejects another one once, with a retriable error. A
-//! producer retries its oldest batch first. If it repeats the same one, it has no earlier batch, and only continues its
-//! numbers in a topic that was recreated. OUT_OF_ORDER_SEQUENCE_NUMBER would be fatal for librdkafka then. A new leader
-//! treats any producer that it does not know like that, because its first batches may have gone to the previous one.
+//! A producer that the log does not know should begin with sequence 0 (KAFKA-15591), because its first batches may have
+//! gone to a previous leader. Another sequence is rejected once, with a retriable error. A producer retries its oldest
+//! batch first. If it repeats the same one, it has no earlier batch: its state has expired, or the topic was recreated.
+//! OUT_OF_ORDER_SEQUENCE_NUMBER would be fatal for librdkafka then.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use milena_base::{Epoch, ErrorCode, Instant, Offset, reached};
+use milena_base::{Epoch, ErrorCode, Instant, reached};
 use milena_log::Log;
 use milena_records::{BatchHeader, sequence_distance};
 
@@ -60,12 +60,9 @@ fn check_gap_after_election(
 
 /// Whether the batch would be its producer's first one in the log, although earlier ones may still be retried.
 /// `verify.rs` checks the first batch of a transaction.
-fn skips_first_batch(log: &Log, leader: &Leader, header: &BatchHeader, now: Instant) -> bool {
+fn skips_first_batch(log: &Log, header: &BatchHeader) -> bool {
     let is_idempotent = header.has_producer_id() && !header.is_transactional();
-    let is_new = || log.producer(header.producer_id()).is_none();
-    is_idempotent
-        && header.base_sequence() > 0
-        && (log.log_end() == Offset::ZERO || is_handing_over(leader, now) && is_new())
+    is_idempotent && header.base_sequence() > 0 && log.producer(header.producer_id()).is_none()
 }
 
 /// Whether there is a gap between the producer's last batch in the log and this one. A new producer epoch starts at 0.
@@ -107,8 +104,8 @@ impl RejectedBatches {
         now: Instant,
     ) -> Result<(), AppendFailure> {
         let is_retry = self.check(header, leader.first_epoch, now)?;
-        if skips_first_batch(log, leader, header, now) && !is_retry {
-            reached("the first batch of a log has a later sequence number");
+        if skips_first_batch(log, header) && !is_retry {
+            reached("the first batch of a producer has a later sequence number");
             let code = ErrorCode::NotLeaderOrFollower;
             self.insert(header, leader.first_epoch, code, now);
             let reason =

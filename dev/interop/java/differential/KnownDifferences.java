@@ -346,7 +346,7 @@ final class KnownDifferences {
             diverging(
                     "An idempotent producer's batch follows one that arrived before the broker led the partition (KAFKA-15591)",
                     "Produce /responses/partitionResponses/errorCode: NONE, Milena NOT_LEADER_OR_FOLLOWER",
-                    ProducerConditions::skipsFirstBatchOfLog),
+                    ProducerConditions::skipsFirstBatch),
             harmless(
                     "An idempotent producer's batch follows one that arrived before the broker led the partition (KAFKA-15591)",
                     "Produce /responses/partitionResponses/errorCode: UNKNOWN_TOPIC_OR_PARTITION,"

@@ -44,12 +44,12 @@ final class ProducerConditions {
                 .anyMatch(List.of("UNKNOWN_TOPIC_OR_PARTITION", "UNKNOWN_TOPIC_ID", "NOT_LEADER_OR_FOLLOWER")::contains);
     }
 
-    /** Apache Kafka has stored the batch as the first one of its partition, or as its producer's first one at a new leader. */
-    static boolean skipsFirstBatchOfLog(Finding finding) {
+    /** Apache Kafka has stored the batch as its producer's first one in the partition. */
+    static boolean skipsFirstBatch(Finding finding) {
         return batch(finding.exchange()).path("sequence").asInt() > 0
                 && !isTransactional(finding.exchange())
                 && (finding.exchange().response.findPath("baseOffset").asLong(-1) == 0
-                        || followsLeaderChange(finding) && lowerBatches(finding).noneMatch(it -> it.errors().isEmpty()));
+                        || lowerBatches(finding).noneMatch(it -> it.errors().isEmpty()));
     }
 
     /** The tester moves a leader only with a reassignment. */

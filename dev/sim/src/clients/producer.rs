@@ -29,21 +29,15 @@ struct Batch {
     /// The tag of its in-flight request.
     tag: Option<u64>,
     acked: bool,
-    /// The last response was an out-of-order sequence error, so the batch is not in the log.
-    refused: bool,
 }
 
 #[derive(Default)]
 struct PartitionQueue {
-    /// Counts up from the epoch that the producer got with its id.
-    epoch: i16,
     next_sequence: i32,
     batches: VecDeque<Batch>,
     /// After a failure, everything is resent in order once no request is in flight.
     has_failed: bool,
     retry_at: Time,
-    /// A later batch was accepted before the first, while the broker had no state for the producer.
-    overtaken: bool,
 }
 
 impl PartitionQueue {
@@ -58,23 +52,6 @@ impl PartitionQueue {
             .is_some_and(|b| b.acked && b.tag.is_none())
         {
             self.batches.pop_front();
-        }
-    }
-
-    /// Bumps the epoch after reordering, as Kafka's producer does, once every batch's outcome is known.
-    fn begin_epoch(&mut self) {
-        let mut unacked = self.batches.iter().filter(|batch| !batch.acked);
-        if !self.overtaken || unacked.any(|batch| !batch.refused) {
-            return;
-        }
-        self.overtaken = false;
-        self.epoch += 1;
-        self.next_sequence = 0;
-        self.batches.retain(|batch| !batch.acked);
-        for batch in &mut self.batches {
-            batch.refused = false;
-            batch.sequence = self.next_sequence;
-            self.next_sequence += batch.values.len() as i32;
         }
     }
 }
@@ -173,7 +150,7 @@ impl Producer {
 
     fn create_batch(&mut self, target: TopicIdPartition, cx: &mut Cx<'_>) {
         let queue = self.queues.entry(target).or_default();
-        if self.remaining == 0 || queue.batches.len() >= self.in_flight_max || queue.overtaken {
+        if self.remaining == 0 || queue.batches.len() >= self.in_flight_max {
             return;
         }
         self.remaining -= 1;
@@ -187,7 +164,6 @@ impl Producer {
             values,
             tag: None,
             acked: false,
-            refused: false,
         });
     }
 
@@ -204,7 +180,7 @@ impl Producer {
     }
 
     fn send(&mut self, cx: &mut Cx<'_>) {
-        let Some((id, first_epoch)) = self.id else {
+        let Some((id, epoch)) = self.id else {
             return;
         };
         for (target, queue) in &mut self.queues {
@@ -213,14 +189,11 @@ impl Producer {
                     continue;
                 }
                 queue.has_failed = false;
-                queue.begin_epoch();
             }
             let Some((leader, _)) = self.view.leaders.get(target) else {
                 continue;
             };
-            let (epoch, overtaken) = (first_epoch + queue.epoch, queue.overtaken);
-            let is_unsent =
-                |b: &&mut Batch| b.tag.is_none() && !b.acked && !(overtaken && b.refused);
+            let is_unsent = |b: &&mut Batch| b.tag.is_none() && !b.acked;
             for batch in queue.batches.iter_mut().filter(is_unsent) {
                 let tag = self.next_tag;
                 self.next_tag += 1;
@@ -259,8 +232,6 @@ impl Producer {
         };
         let code = result.as_ref().map(|result| result.error_code);
         let code = code.and_then(ErrorCode::from_code);
-        let batch = &mut queue.batches[at];
-        batch.refused = code == Some(ErrorCode::OutOfOrderSequenceNumber);
         match (result, code) {
             (Some(result), Some(ErrorCode::None)) => {
                 return self.on_acknowledged(target, at, &result, cx);
@@ -269,9 +240,7 @@ impl Producer {
                 queue.batches[at].acked = true;
                 queue.drop_acked();
             }
-            (_, Some(code))
-                if is_sequence_gap(code) && at == 0 && queue.batches[at].sequence != 0 =>
-            {
+            (_, Some(code)) if is_sequence_gap(code) && at == 0 => {
                 return violation(
                     "sequences-go-on",
                     format!(
@@ -289,7 +258,6 @@ impl Producer {
                         queue.batches[at].sequence
                     ));
                 }
-                queue.overtaken |= at == 0 && queue.batches[at].refused;
                 queue.has_failed = true;
                 queue.retry_at = cx.now + RETRY_BACKOFF;
                 self.view.invalidate();

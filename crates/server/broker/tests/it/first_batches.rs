@@ -64,6 +64,11 @@ fn batches_do_not_overtake_one_that_came_before_the_topic() {
             let rejected = produce(&mut node, PRODUCER, sequence);
             assert_eq!(rejected, Err(ErrorCode::NotLeaderOrFollower));
         }
+        // A batch before this one may have gone to another broker.
+        if sequences[0] > 0 {
+            let rejected = produce(&mut node, PRODUCER, sequences[0]);
+            assert_eq!(rejected, Err(ErrorCode::NotLeaderOrFollower));
+        }
         let retries = sequences.map(|sequence| produce(&mut node, PRODUCER, sequence));
         assert_eq!(retries, [Ok(1), Ok(2), Ok(3)]);
     }
@@ -85,12 +90,12 @@ fn a_known_producer_gets_the_same_error_as_its_rejected_batch() {
 }
 
 #[test]
-fn an_abandoned_batch_costs_its_successor_one_retry() {
+fn an_abandoned_batch_costs_its_successor_two_retries() {
     let mut node = node_that_rejected(0);
     assert_eq!(produce(&mut node, PRODUCER + 1, 0), Ok(0));
-    let rejected = produce(&mut node, PRODUCER, 1);
-    assert_eq!(rejected, Err(ErrorCode::NotLeaderOrFollower));
-    assert_eq!(produce(&mut node, PRODUCER, 1), Ok(1));
+    let not_leader = Err(ErrorCode::NotLeaderOrFollower);
+    let attempts = [1, 1, 1].map(|sequence| produce(&mut node, PRODUCER, sequence));
+    assert_eq!(attempts, [not_leader, not_leader, Ok(1)]);
 }
 
 #[test]
@@ -98,7 +103,8 @@ fn a_rejected_batch_is_forgotten_after_the_request_timeout() {
     let mut node = node_that_rejected(0);
     assert_eq!(produce(&mut node, PRODUCER + 1, 0), Ok(0));
     node.advance_ms(30_000);
-    assert_eq!(produce(&mut node, PRODUCER, 1), Ok(1));
+    let attempts = [1, 1].map(|sequence| produce(&mut node, PRODUCER, sequence));
+    assert_eq!(attempts, [Err(ErrorCode::NotLeaderOrFollower), Ok(1)]);
 }
 
 /// librdkafka's producer would end on a sequence error.

@@ -102,11 +102,13 @@ fn a_new_leader_waits_for_the_oldest_batch_of_an_unknown_producer() {
     assert_eq!(send(&partition, 0, 0, 100), Ok(2));
     assert_eq!(send(&partition, 0, 2, 100), Ok(4));
 
+    // A request to the previous leader can remain unanswered for long.
+    let partition = new_leader();
     assert_eq!(
-        send(&new_leader(), 0, 2, 105),
-        Ok(2),
-        "its state has expired"
+        send(&partition, 0, 2, 200),
+        Err(ErrorCode::NotLeaderOrFollower)
     );
+    assert_eq!(send(&partition, 0, 2, 200), Ok(2), "its state has expired");
 }
 
 #[test]
@@ -171,16 +173,6 @@ fn an_appended_batch_is_acknowledged_without_space_for_its_indexes_and_epochs() 
 fn at_most_a_thousand_producers_are_tracked_until_their_rejections_expire() {
     for (others, seconds, is_tracked) in [(999, 0, true), (1000, 29, false), (1000, 30, true)] {
         let partition = leader_partition(&SimDisk::new(1), LogOptions::default());
-        // An empty log would reject the last batch anyway.
-        let first = records(1, 1_000).build();
-        partition
-            .append_as_leader(
-                first,
-                true,
-                AppendOrigin::Client,
-                Now::from_millis(0, 1_000),
-            )
-            .unwrap();
         partition.set_min_insync(2);
         // A batch without a sequence number takes no entry.
         for (id, sequence) in (100..100 + others).map(|id| (id, 0)).chain([(99, -1)]) {
@@ -192,7 +184,8 @@ fn at_most_a_thousand_producers_are_tracked_until_their_rejections_expire() {
         }
         send(&partition, 0, 0, seconds).unwrap_err();
         partition.set_min_insync(1);
-        assert_eq!(send(&partition, 0, 2, seconds).is_err(), is_tracked);
+        let error = send(&partition, 0, 2, seconds).unwrap_err();
+        assert_eq!(error == ErrorCode::NotEnoughReplicas, is_tracked);
     }
 }
 
