@@ -78,6 +78,11 @@ final class GroupConditions {
                         .allMatch(missing -> Collections.frequency(requested, missing.get("partitionIndex")) > 1);
     }
 
+    static boolean asksOtherCoordinatorForStableOffsets(Finding finding) {
+        return finding.request().path("requireStable").asBoolean()
+                && finding.exchange().errors().contains("NOT_COORDINATOR");
+    }
+
     private static Stream<JsonNode> entriesOfGroup(JsonNode message, Finding finding) {
         return Values.stream(message.get("groups")).filter(group -> group.get("groupId").equals(finding.group()));
     }

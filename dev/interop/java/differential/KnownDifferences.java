@@ -338,6 +338,10 @@ final class KnownDifferences {
                     "An OffsetFetch request repeats a group, and only the earlier entry fails",
                     "OffsetFetch /groups/topics/partitions: Milena has fewer",
                     GroupConditions::repeatsFailedEntry),
+            harmless(
+                    "OffsetFetch for stable offsets gets NOT_COORDINATOR",
+                    "OffsetFetch (/groups)?/topics: Milena has more",
+                    GroupConditions::asksOtherCoordinatorForStableOffsets),
             diverging(
                     "An idempotent producer's batch follows one that arrived before the broker led the partition (KAFKA-15591)",
                     "Produce /responses/partitionResponses/errorCode: (NONE|OUT_OF_ORDER_SEQUENCE_NUMBER),"

@@ -104,6 +104,7 @@ operators see during a failure.
 | An in-sync replica has damaged records | elects it like any other | prefers another in-sync replica as the leader, also in a preferred election |
 | OffsetFetch reaches a new group coordinator whose last records are not committed yet | can return an earlier offset than an acknowledged one | returns COORDINATOR_LOAD_IN_PROGRESS |
 | OffsetFetch for stable offsets waits too long for the replication of a write | returns NOT_COORDINATOR, after which librdkafka does not start the partitions | returns COORDINATOR_LOAD_IN_PROGRESS |
+| OffsetFetch for stable offsets gets NOT_COORDINATOR | lists no partition, so librdkafka does not start the consumer's | also lists the first one with UNSTABLE_OFFSET_COMMIT, so librdkafka retries at the new coordinator |
 | OffsetFetch for stable offsets reaches a replaced group coordinator | returns its old offsets | [confirms the leadership](docs/durability.md#exactly-once) with a tombstone for an empty topic name, unless the partition has one replica |
 | DeleteRecords | succeeds once the online replicas have the offset in memory, so a crash or an election can undo it | [also waits](docs/durability.md#deleted-records) for their checkpoints, and for the minimum ISR |
 | A consumer fetches from a follower that is known to lack records | can return OFFSET_OUT_OF_RANGE, so the consumer resets its offset | returns NOT_LEADER_OR_FOLLOWER |

@@ -153,7 +153,7 @@ impl ShardOperation<GroupShard> for FetchOffsets {
     }
 
     /// Every client retries `COORDINATOR_LOAD_IN_PROGRESS`. Java's consumers before 3.9 fail on
-    /// `COORDINATOR_NOT_AVAILABLE`, and librdkafka never starts the partitions after `NOT_COORDINATOR`.
+    /// `COORDINATOR_NOT_AVAILABLE`.
     fn failed(_: Self::Output, error: ErrorCode) -> Self::Output {
         Err(match error {
             ErrorCode::CoordinatorNotAvailable => ErrorCode::CoordinatorLoadInProgress,
@@ -176,17 +176,41 @@ struct PendingGroup {
     rejected: Vec<OffsetFetchResponseTopics>,
     /// The requested partitions, for versions that have no group-level error.
     requested: Vec<OffsetFetchRequestTopics>,
+    /// The first partition of a request for stable offsets.
+    first_stable: Option<OffsetFetchRequestTopics>,
     /// Whether all topics were requested.
     requests_all_topics: bool,
 }
 
 impl PendingGroup {
-    fn new(group: &OffsetFetchRequestGroup) -> PendingGroup {
+    fn new(group: &OffsetFetchRequestGroup, require_stable: bool) -> PendingGroup {
+        let first_topic = group.topics.iter().flatten().next();
+        let first_partition = |topic: &OffsetFetchRequestTopics| OffsetFetchRequestTopics {
+            name: topic.name.clone(),
+            topic_id: topic.topic_id,
+            partition_indexes: Vec::from_iter(topic.partition_indexes.first().copied()),
+        };
         PendingGroup {
             group: group.group_id.clone(),
             rejected: Vec::new(),
             requested: Vec::new(),
+            first_stable: first_topic.filter(|_| require_stable).map(first_partition),
             requests_all_topics: group.topics.is_none(),
+        }
+    }
+
+    /// After `NOT_COORDINATOR`, librdkafka finds the new coordinator, but never starts the consumer's partitions. It also
+    /// repeats the request if a partition is unstable. Other clients ignore the partitions of a group with an error.
+    fn error_response(self, error: ErrorCode) -> OffsetFetchResponseGroup {
+        let failed = self.requested.iter().map(|topic| topic_error(topic, error));
+        let unstable = self
+            .first_stable
+            .filter(|_| error == ErrorCode::NotCoordinator)
+            .map(|topic| topic_error(&topic, ErrorCode::UnstableOffsetCommit));
+        OffsetFetchResponseGroup {
+            group_id: self.group,
+            topics: failed.chain(unstable).collect(),
+            error_code: error.code(),
         }
     }
 }
@@ -205,7 +229,7 @@ fn split_by_group(
                 .map(|topics| topics.into_iter().map(to_batched_topic).collect()),
             ..Default::default()
         };
-        let mut pending = PendingGroup::new(&group);
+        let mut pending = PendingGroup::new(&group, request.require_stable);
         if version < GROUP_ERROR_MIN_VERSION {
             pending.requested = group.topics.clone().unwrap_or_default();
         }
@@ -213,7 +237,7 @@ fn split_by_group(
     }
     let groups = request.groups.into_iter();
     let split = |mut group| {
-        let mut pending = PendingGroup::new(&group);
+        let mut pending = PendingGroup::new(&group, request.require_stable);
         if version >= TOPIC_IDS_MIN_VERSION {
             pending.rejected = resolve_topic_names(&mut group, topics);
         }
@@ -304,17 +328,7 @@ fn group_response(
 ) -> OffsetFetchResponseGroup {
     let mut group = match offsets {
         Ok((view, requested)) => view.fetch(requested, topics),
-        Err(error) => {
-            let errors = pending
-                .requested
-                .iter()
-                .map(|topic| topic_error(topic, error));
-            return OffsetFetchResponseGroup {
-                group_id: pending.group,
-                topics: errors.collect(),
-                error_code: error.code(),
-            };
-        }
+        Err(error) => return pending.error_response(error),
     };
     if pending.requests_all_topics && version >= TOPIC_IDS_MIN_VERSION {
         group
