@@ -79,7 +79,11 @@ impl Layers {
         new.retain(|name, value| {
             !is_per_broker(name) && !is_read_only(self, name) && check_type(name, value).is_ok()
         });
-        self.check_conflicts(per_broker, current, &new).map(drop)
+        let config = self.check_conflicts(per_broker, current, &new)?;
+        if changed.contains_key(keys::LOG_CLEANER_THREADS.name()) {
+            require_cleaner_thread(config.get(keys::LOG_CLEANER_THREADS))?;
+        }
+        Ok(())
     }
 
     /// Checks that each value has its key's type, and may be set at this level.
@@ -207,19 +211,30 @@ impl Layers {
         }
         let old = self.current.get(keys::LOG_CLEANER_THREADS);
         let new = new.get(keys::LOG_CLEANER_THREADS);
+        // A properties file may have 0, which must not prevent other changes or its own correction.
+        if new == old {
+            return Ok(());
+        }
+        require_cleaner_thread(new)?;
         match new {
-            _ if new < 1 => Err(AlterError::request(
-                "Log cleaner threads should be at least 1",
-            )),
             _ if new < old / 2 => Err(AlterError::request(format!(
                 "Log cleaner threads cannot be reduced to less than half the current value {old}"
             ))),
-            _ if i64::from(new) > i64::from(old) * 2 => Err(AlterError::request(format!(
+            _ if i64::from(new) > i64::from(old.max(1)) * 2 => Err(AlterError::request(format!(
                 "Log cleaner threads cannot be increased to more than double the current value {old}"
             ))),
             _ => Ok(()),
         }
     }
+}
+
+fn require_cleaner_thread(threads: i32) -> Result<(), AlterError> {
+    if threads < 1 {
+        return Err(AlterError::request(
+            "Log cleaner threads should be at least 1",
+        ));
+    }
+    Ok(())
 }
 
 fn reject_names<'a>(names: impl Iterator<Item = &'a str>, message: &str) -> Result<(), AlterError> {
