@@ -211,7 +211,7 @@ impl World {
         if is_mixed(topic) {
             self.partition_checks
                 .mixed
-                .on_damaged_file(id, offsets_of(&original));
+                .on_damaged_file(node, id, offsets_of(&original));
             self.record_damage(format!("{topic}-{}", id.partition), &bytes);
         } else {
             self.nodes[node].corruption = Corruption::Corrupt;
@@ -299,7 +299,10 @@ impl World {
             file.follow(target)?;
             if file.repaired_in != before {
                 self.stats.repaired_segments += 1;
-                self.partition_checks.mixed.on_repaired_file(file.id);
+                let from = offsets_of(&file.original).start;
+                self.partition_checks
+                    .mixed
+                    .on_repaired_file(node, file.id, from);
             }
             repaired += u64::from(file.repaired_in == Some(target.incarnation));
         }

@@ -344,6 +344,14 @@ impl World {
 
     /// Completes a controlled shutdown: the broker closes its logs, and the quorum hands over leadership.
     fn leave(&mut self, node: usize) {
+        // The approval can follow the timeout. A real node stops waiting at the first of them.
+        if self.nodes[node]
+            .live
+            .as_ref()
+            .is_some_and(|live| live.has_left)
+        {
+            return;
+        }
         self.note_node(node, "has left");
         self.close_server_ends(node);
         let closed = self.on_node(node, |live, now, out| {

@@ -130,7 +130,10 @@ impl MixedChecks {
     pub fn on_disk_loss(&mut self, node: usize, is_total: bool) {
         for ((host, id), (topic, _)) in &self.replicas {
             if *host == node && (is_total || !self.rules[topic].is_flushed) {
-                self.partitions.entry(*id).or_default().record_damage(0);
+                self.partitions
+                    .entry(*id)
+                    .or_default()
+                    .record_damage(node, 0);
             }
         }
     }
@@ -138,27 +141,31 @@ impl MixedChecks {
     /// Records that a node has lost the records of one partition from this offset on.
     pub fn on_replica_loss(&mut self, node: usize, id: TopicIdPartition, from: i64) {
         if self.replicas.contains_key(&(node, id)) {
-            self.partitions.entry(id).or_default().record_damage(from);
+            self.partitions
+                .entry(id)
+                .or_default()
+                .record_damage(node, from);
         }
     }
 
     /// Records damage to a segment with these offsets.
-    pub fn on_damaged_file(&mut self, id: TopicIdPartition, offsets: Range<i64>) {
+    pub fn on_damaged_file(&mut self, node: usize, id: TopicIdPartition, offsets: Range<i64>) {
         let partition = self.partitions.entry(id).or_default();
-        partition.damaged_files += 1;
+        partition.damaged_files.push((node, offsets.start));
         partition.damaged_offsets.extend(offsets);
     }
 
-    pub fn on_repaired_file(&mut self, id: TopicIdPartition) {
+    /// `from` is the first offset of the segment.
+    pub fn on_repaired_file(&mut self, node: usize, id: TopicIdPartition, from: i64) {
         if let Some(partition) = self.partitions.get_mut(&id) {
-            partition.damaged_files -= 1;
+            partition.damaged_files.retain(|file| *file != (node, from));
         }
     }
 
     pub fn has_damaged_file(&self, id: TopicIdPartition) -> bool {
         self.partitions
             .get(&id)
-            .is_some_and(|it| it.damaged_files > 0)
+            .is_some_and(|it| !it.damaged_files.is_empty())
     }
 
     /// Whether damage that remains may have taken all of these offsets.
@@ -283,11 +290,12 @@ impl MixedChecks {
 
     /// Compares the whole log of a replica that is in sync.
     pub fn compare(&self, hosted: &Hosted, node: &Node) -> Check {
-        if self.has_damaged_file(hosted.partition.id) {
+        let partition = &self.partitions[&hosted.partition.id];
+        if partition.may_show_damage(node.index) {
             return Ok(());
         }
         let rules = &self.rules[hosted.partition.name.topic.as_str()];
-        let content = Content::read(hosted, node.index, &self.partitions[&hosted.partition.id])?;
+        let content = Content::read(hosted, node.index, partition)?;
         content.map_or(Ok(()), |content| content.check(rules))
     }
 

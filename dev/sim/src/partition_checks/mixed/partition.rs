@@ -37,8 +37,8 @@ pub struct MixedPartition {
     pub published_epoch: i32,
     /// The epochs whose leaders were neither in sync nor eligible.
     pub unclean_epochs: BTreeSet<Epoch>,
-    /// The offsets that disks may have lost.
-    lost_on_disks: Vec<Range<i64>>,
+    /// The offsets that disks may have lost, each with its node.
+    lost_on_disks: Vec<(usize, Range<i64>)>,
     /// The highest log end offset of any leader.
     written_to: i64,
     /// The value of `written_to` when a leader last needed only one replica.
@@ -53,9 +53,8 @@ pub struct MixedPartition {
     last_lossy_epoch: Option<Epoch>,
     /// The latest published state.
     assigned: Option<Arc<Partition>>,
-    /// The damaged files that were not repaired in place. While there are any, only `repair_comparison.rs` judges the
-    /// partition's content.
-    pub damaged_files: usize,
+    /// The node and the first offset of each damaged file that was not repaired in place.
+    pub damaged_files: Vec<(usize, i64)>,
     /// The offsets of all segments that were ever damaged.
     pub damaged_offsets: BTreeSet<i64>,
 }
@@ -82,8 +81,8 @@ impl MixedPartition {
         *old = new.clone();
     }
 
-    pub fn record_damage(&mut self, from: i64) {
-        self.lost_on_disks.push(from..self.written_to);
+    pub fn record_damage(&mut self, node: usize, from: i64) {
+        self.lost_on_disks.push((node, from..self.written_to));
         self.last_lossy_epoch = self.terms.keys().next_back().copied();
     }
 
@@ -96,19 +95,39 @@ impl MixedPartition {
     /// Whether a disk has failed after this offset was written, and the minimum ISR has been one since. The plans let only
     /// one disk fail at a time, so any higher minimum protects it.
     pub fn may_have_lost_only_copy(&self, offset: i64) -> bool {
-        offset < self.unprotected_to && self.lost_on_disks.iter().any(|it| it.contains(&offset))
+        offset < self.unprotected_to && self.failed_nodes(offset).next().is_some()
     }
 
-    /// Whether damaged files and failed disks together are as many as the minimum ISR of this offset. A recovery truncates a
-    /// log at its damage, so that costs a copy as a failed disk does.
+    /// The nodes whose disks may have lost this offset.
+    fn failed_nodes(&self, offset: i64) -> impl Iterator<Item = usize> {
+        let losses = self.lost_on_disks.iter();
+        losses.filter_map(move |(node, offsets)| offsets.contains(&offset).then_some(*node))
+    }
+
+    /// Whether this replica's content may differ from the history. That of a sound replica may only if it has copied a log
+    /// that damage has shortened.
+    pub fn may_show_damage(&self, node: usize) -> bool {
+        let mut damaged = self.damaged_files.iter();
+        damaged.any(|(host, _)| *host == node || self.has_lost_records)
+    }
+
+    /// Whether damage and a failed disk have taken this offset from as many replicas as its minimum ISR. A recovery truncates
+    /// a log at its damage, so that also costs the later offsets. The plans let only one disk fail at a time.
     fn may_have_damaged_all_copies(&self, offset: i64) -> bool {
         let copies = if offset < self.unprotected_to {
             1
         } else {
             MIN_IN_SYNC
         };
-        let has_failed = self.lost_on_disks.iter().any(|it| it.contains(&offset));
-        self.damaged_files + usize::from(has_failed) >= copies
+        let earlier = self
+            .damaged_files
+            .iter()
+            .filter(|(_, from)| *from <= offset);
+        let damaged = BTreeSet::from_iter(earlier.map(|(node, _)| *node));
+        let has_failed = self
+            .failed_nodes(offset)
+            .any(|node| !damaged.contains(&node));
+        damaged.len() + usize::from(has_failed) >= copies
     }
 
     /// The highest offset that was committed before a permitted loss. An unclean election counts even if the histories
@@ -165,7 +184,7 @@ impl MixedPartition {
         let from = Offset(term.history.end()).max(hosted.partition.reader().local_start());
         walk_intact(
             hosted,
-            self.damaged_files > 0,
+            !self.damaged_files.is_empty(),
             from..offsets.log_end,
             |batch| {
                 term.history.batches.push(Rc::new(Written::of(batch)));
