@@ -49,6 +49,7 @@ operators see during a failure.
 | The topic of Milena's schema registry is deleted before other topics | deletes it | [returns POLICY_VIOLATION](docs/schema-registry.md#configuration) |
 | `kafka-streams-groups --reset-offsets --delete-internal-topic` | deletes any topic, even if no offset was reset | deletes only internal topics of the group, after a reset |
 | `kafka-console-consumer` formats the records of an internal topic (KAFKA-21559) | prints all on one line | prints one line for each |
+| `kafka-consumer-groups --reset-offsets --export` | also quotes a name that is long, or has a space or some punctuation | quotes only a name with a comma, a quote or a line break |
 | A change of several groups' offsets, or of several resources' ACLs, is refused for one of them | skips the later ones | sends them together, so later ones may be changed too |
 | `kafka-reassign-partitions` sets or clears the throttle of an offline broker | times out | skips that broker with a warning, and exits with 0 |
 | The text of an error | | is often worded differently |
@@ -103,6 +104,7 @@ operators see during a failure.
 | A broker hangs, lags or is isolated | has no readiness check | fails [`/ready`](docs/internals/health.md#readiness), except for one broker if all are affected |
 | An in-sync replica has damaged records | elects it like any other | prefers another in-sync replica as the leader, also in a preferred election |
 | OffsetFetch reaches a new group coordinator whose last records are not committed yet | can return an earlier offset than an acknowledged one | returns COORDINATOR_LOAD_IN_PROGRESS |
+| Groups or transactions are listed or described at such a coordinator | can omit acknowledged changes | shows all that it has loaded |
 | OffsetFetch for stable offsets waits too long for the replication of a write | returns NOT_COORDINATOR, after which librdkafka does not start the partitions | returns COORDINATOR_LOAD_IN_PROGRESS |
 | OffsetFetch for stable offsets gets NOT_COORDINATOR | lists no partition, so librdkafka does not start the consumer's | also lists the first one with UNSTABLE_OFFSET_COMMIT, so librdkafka retries at the new coordinator |
 | OffsetFetch for stable offsets reaches a replaced group coordinator | returns its old offsets | [confirms the leadership](docs/durability.md#exactly-once) with a tombstone for an empty topic name, unless the partition has one replica |
