@@ -124,6 +124,8 @@ struct Run {
     keyed: bool,
     cleanings: Cleanings,
     producers: BTreeMap<i64, Producer>,
+    /// The offset of the first batch of any producer.
+    first_producer_offset: i64,
     compared: usize,
     /// The number of retries that only Kafka rejects.
     known_retries: usize,
@@ -160,6 +162,7 @@ impl Run {
             epoch: 0,
             clock: 100,
             producers: BTreeMap::new(),
+            first_producer_offset: i64::MAX,
             compared: 0,
             known_retries: 0,
             recent: Vec::new(),
@@ -375,6 +378,7 @@ impl Run {
     }
 
     fn append_of_producer(&mut self, kafka: &mut Kafka) -> Result<(), String> {
+        self.first_producer_offset = self.first_producer_offset.min(self.milena.range().1);
         let id = self.prng.below(6) as i64;
         let mut producer = self.producers.get(&id).copied().unwrap_or_default();
         if self.prng.chance(1, 10) {
@@ -471,6 +475,12 @@ impl Run {
         if !self.milena.compacted && target < end {
             target = self.milena.batch_at(target)?.max(start);
         }
+        let snapshots = snapshots(&self.dirs[0]).map_err(|e| e.to_string())?;
+        let has_snapshot = snapshots.range(start + 1..).any(|(at, _)| *at <= target);
+        if self.first_producer_offset < start && !has_snapshot {
+            // Kafka would drop the producers below the log start offset, whereas Milena keeps them.
+            return Ok(());
+        }
         self.producers.clear();
         self.cleanings.to = self.cleanings.to.min(target);
         self.run_on_both(kafka, &format!("truncate {target}"))
@@ -479,15 +489,17 @@ impl Run {
     /// Stops both logs cleanly, checks that the files are identical, and swaps the directories.
     fn stop_and_swap(&mut self, kafka: &mut Kafka) -> Result<(), String> {
         let (start, end) = self.milena.range();
-        let start = start.to_string();
         self.run_on_both(kafka, "close")?;
+        for dir in &self.dirs {
+            remove_snapshots_up_to(dir, start).map_err(|e| e.to_string())?;
+        }
         self.compared += compare(&self.dirs[0], &self.dirs[1], end)?;
         self.dirs.swap(0, 1);
-        if start != "0" {
+        if start > 0 {
             // An outdated flag would make Milena rebuild the producers, and keep deleted ones as in `crash_and_swap`.
             remove_abort_flags(&self.dirs[0]).map_err(|e| e.to_string())?;
         }
-        self.open(kafka, true, &start)
+        self.open(kafka, true, &start.to_string())
     }
 
     /// Crashes both logs. Each then recovers the other's directory.
@@ -512,6 +524,27 @@ fn lists_aborted(actual: &str, expected: &str) -> bool {
         is_listed || word.ends_with('?')
     });
     has_all && actual.next().is_none()
+}
+
+/// The producer snapshots by their offsets.
+fn snapshots(dir: &Path) -> std::io::Result<BTreeMap<i64, PathBuf>> {
+    let mut found = BTreeMap::new();
+    for entry in std::fs::read_dir(dir)? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let offset = name
+            .strip_suffix(".snapshot")
+            .and_then(|it| it.parse().ok());
+        found.extend(offset.map(|offset| (offset, entry.path())));
+    }
+    Ok(found)
+}
+
+/// Kafka removes these when it opens the log. Milena keeps the last one, to recognize the retries of deleted batches.
+fn remove_snapshots_up_to(dir: &Path, start: i64) -> std::io::Result<()> {
+    let snapshots = snapshots(dir)?;
+    let mut below = snapshots.range(..=start);
+    below.try_for_each(|(_, path)| std::fs::remove_file(path))
 }
 
 fn remove_abort_flags(dir: &Path) -> std::io::Result<()> {
