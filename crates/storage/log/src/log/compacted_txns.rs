@@ -8,6 +8,8 @@
 //! Compaction never passes an open transaction, and it removes a marker only after all batches of its transaction. So a
 //! transaction that has lost all its batches before the snapshot is not loaded as an open one. If it has later batches,
 //! the replay opens it again, and then finds its marker too.
+//!
+//! The same applies to a snapshot at or below the log start offset, all of whose batches are deleted.
 
 use std::io;
 use std::ops::Range;
@@ -28,6 +30,7 @@ pub(crate) struct StoredBatches<'a> {
     /// Compaction has not passed this offset ([`gaps`](crate::log::gaps)). `None` if that is unknown.
     gaps_allowed_to: Option<Offset>,
     is_compacted: bool,
+    log_start: Offset,
 }
 
 impl<'a> StoredBatches<'a> {
@@ -35,11 +38,13 @@ impl<'a> StoredBatches<'a> {
         segments: &'a [Arc<Segment>],
         gaps_allowed_to: Option<Offset>,
         options: &LogOptions,
+        log_start: Offset,
     ) -> StoredBatches<'a> {
         StoredBatches {
             segments,
             gaps_allowed_to,
             is_compacted: options.cleanup.compact,
+            log_start,
         }
     }
 
@@ -50,7 +55,9 @@ impl<'a> StoredBatches<'a> {
             .filter_map(|entry| Some((entry.producer_id, entry.txn_first_offset?)));
         for (producer_id, first) in Vec::from_iter(open) {
             let offsets = first..state.end();
-            if self.may_be_compacted(&offsets) && !self.may_have_batch(producer_id, &offsets)? {
+            if offsets.end <= self.log_start
+                || self.may_be_compacted(&offsets) && !self.may_have_batch(producer_id, &offsets)?
+            {
                 state.forget_txn(producer_id);
             }
         }

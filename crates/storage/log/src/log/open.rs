@@ -204,7 +204,12 @@ impl Loader {
     fn load_producers(&mut self, count: usize, end: Offset) -> io::Result<ProducerState> {
         let start = self.producers_start();
         let segments = &self.segments[..count];
-        let stored = StoredBatches::new(segments, self.listing.gaps_allowed_to, &self.options);
+        let stored = StoredBatches::new(
+            segments,
+            self.listing.gaps_allowed_to,
+            &self.options,
+            self.start(),
+        );
         load_producers(&self.env, stored, &mut self.snapshots, start, end)
     }
 

@@ -202,7 +202,12 @@ pub(crate) fn learn_epochs_from(
 
 impl Log {
     pub(super) fn stored_batches<'a>(&self, segments: &'a [Arc<Segment>]) -> StoredBatches<'a> {
-        StoredBatches::new(segments, self.shared.holes.gaps_allowed_to(), &self.options)
+        StoredBatches::new(
+            segments,
+            self.shared.holes.gaps_allowed_to(),
+            &self.options,
+            self.log_start(),
+        )
     }
 
     /// The producer states at the log end offset after a truncation.

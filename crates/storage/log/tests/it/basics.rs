@@ -437,8 +437,8 @@ fn truncation_keeps_producers_below_the_log_start_offset() {
         .map(|entry| entry.producer_id)
         .collect();
     assert_eq!(remaining, [3, 4, 5]);
-    // The transaction is still open, as it was before the truncation.
-    assert_eq!(log.reader().last_stable_offset(Offset(3)), Offset(2));
+    // Compaction may have removed the marker of a transaction whose batches are deleted.
+    assert_eq!(log.reader().last_stable_offset(Offset(3)), Offset(3));
 }
 
 #[test]

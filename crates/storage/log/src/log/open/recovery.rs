@@ -278,8 +278,12 @@ impl Recovery<'_> {
         let is_intact = Some(producers.end()) == snapshot;
         if is_intact {
             reached("recovery begins within a segment");
-            let stored =
-                StoredBatches::new(&log.segments, log.listing.gaps_allowed_to, &log.options);
+            let stored = StoredBatches::new(
+                &log.segments,
+                log.listing.gaps_allowed_to,
+                &log.options,
+                log.start(),
+            );
             stored.end_compacted_txns(&mut producers)?;
         }
         Ok(is_intact.then_some(producers))
