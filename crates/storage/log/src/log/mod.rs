@@ -192,6 +192,8 @@ pub struct Log {
     /// Whether there was no append since the log was opened. Leader epochs without a record are not written then: at a
     /// start, thousands of leaders are elected.
     has_no_append: bool,
+    /// Whether the log may lack the file of its purge offset, which an append to a compacted log creates.
+    may_lack_purge_file: bool,
     /// The newest version of the leader epoch checkpoint that a flush has written.
     epochs_written: Arc<Mutex<u64>>,
     /// Whether the leader epoch checkpoint has to be written before the next record.

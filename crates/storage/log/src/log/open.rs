@@ -296,6 +296,7 @@ impl Loader {
             is_id_written: true,
             epochs_version: Versions::new(self.epochs.is_dirty),
             has_no_append: true,
+            may_lack_purge_file: self.listing.purge_offset.is_none(),
             epochs_written: Arc::default(),
             are_epochs_due: false,
             wrong_checkpoints: None,

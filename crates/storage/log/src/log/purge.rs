@@ -82,12 +82,11 @@ impl PurgeOffset {
     }
 
     /// Changes the offset only in memory, unless there is a file.
-    fn update_assumed(&self, change: impl Fn(Offset) -> Offset) -> bool {
+    fn update_assumed(&self, change: impl Fn(Offset) -> Offset) {
         let file = self.file();
         if file.is_none() {
             self.value.store(change(self.get()).0, Ordering::SeqCst);
         }
-        file.is_none()
     }
 
     fn update(&self, env: &Env, change: impl Fn(Offset) -> Offset) -> io::Result<()> {
@@ -145,13 +144,14 @@ impl Log {
                 current.min(end)
             }
         };
-        let purge = &self.shared.purge;
         // The first file needs no sync. If a power cut takes it, the recovery reads the new batches and finds their gaps.
-        if self.has_no_append && self.options.cleanup.compact && purge.update_assumed(change) {
+        if self.may_lack_purge_file && self.options.cleanup.compact {
+            self.shared.purge.update_assumed(change);
             let kept = self.keep_purge_offset();
-            return self.guard(kept);
+            self.guard(kept)?;
+            self.may_lack_purge_file = false;
         }
-        let stored = purge.update(&self.shared.env, change);
+        let stored = self.shared.purge.update(&self.shared.env, change);
         self.guard(stored)
     }
 

@@ -188,3 +188,15 @@ fn a_restart_does_not_raise_it_for_a_log_that_was_never_cleaned() {
     log.close_cleanly(at(2_000)).unwrap();
     assert_eq!(purge_offset(&fixture.open_new()), 0);
 }
+
+#[test]
+fn a_restart_does_not_raise_it_for_a_log_that_has_become_compacted() {
+    let mut fixture = LogFixture::new(LogOptions::default());
+    let mut log = fixture.open_new();
+    put(&mut log, &[("a", "1")]);
+    fixture.options = compacted();
+    log.set_options(compacted());
+    put(&mut log, &[("a", "2")]);
+    log.close_cleanly(at(2_000)).unwrap();
+    assert_eq!(purge_offset(&fixture.open_new()), 0);
+}
