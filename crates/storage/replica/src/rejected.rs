@@ -128,11 +128,10 @@ impl RejectedBatches {
             return Ok(false);
         };
 
-        let is_current = earlier.first_epoch == first_epoch
-            && earlier.producer_epoch == header.producer_epoch()
-            && now < earlier.until;
+        let is_current =
+            earlier.first_epoch == first_epoch && earlier.producer_epoch == header.producer_epoch();
         let is_retry = is_current && header.base_sequence() == earlier.sequence;
-        if !is_current || is_retry {
+        if !is_current || is_retry || now >= earlier.until {
             self.0.remove(&id);
         } else if sequence_distance(earlier.sequence, header.base_sequence()).is_some() {
             reached("a batch follows one that was rejected");

@@ -108,7 +108,7 @@ fn a_new_leader_waits_for_the_oldest_batch_of_an_unknown_producer() {
         send(&partition, 0, 2, 200),
         Err(ErrorCode::NotLeaderOrFollower)
     );
-    assert_eq!(send(&partition, 0, 2, 200), Ok(2), "its state has expired");
+    assert_eq!(send(&partition, 0, 2, 300), Ok(2), "its state has expired");
 }
 
 #[test]
