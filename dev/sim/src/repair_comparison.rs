@@ -187,10 +187,11 @@ impl World {
             .push(Fault::new(at - since, Target::Node(node), kind));
     }
 
-    fn isrs_with(&self, node: usize) -> Vec<String> {
+    fn isrs_with(&self, node: usize) -> Vec<(String, bool)> {
+        let broker = self.nodes[node].id();
         let all = self.latest_partitions().into_iter();
-        all.filter(|(.., partition)| partition.isr.contains(&self.nodes[node].id()))
-            .map(|(id, topic, _)| format!("{topic}-{}", id.partition))
+        all.filter(|(.., partition)| partition.isr.contains(&broker))
+            .map(|(id, topic, it)| (format!("{topic}-{}", id.partition), it.leader == broker))
             .collect()
     }
 

@@ -214,8 +214,8 @@ pub struct World {
     pub applied_faults: Vec<Fault>,
     /// Selects the random delays that follow the first damage.
     pub variant: u64,
-    /// By the time and the node of a fault, the partitions in whose ISR that node was.
-    pub isrs_at_faults: BTreeMap<(Time, usize), Vec<String>>,
+    /// By the time and the node of a fault, the partitions in whose ISR that node was, and whether it led them.
+    pub isrs_at_faults: BTreeMap<(Time, usize), Vec<(String, bool)>>,
     /// The number of topics that were deleted and recreated.
     pub recreated_topics: usize,
     pub pending_elections: PendingElections,
