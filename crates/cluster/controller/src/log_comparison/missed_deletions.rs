@@ -33,7 +33,8 @@ impl Election<'_> {
     }
 
     /// The offset below which all last known eligible replicas have recorded a deletion. Their log start offsets prove
-    /// none, because these replicas have lost records, and may have lost their first segments too.
+    /// none, because these replicas have lost records, and may have lost their first segments too. One record is
+    /// no proof either, because a checkpoint has no checksum, and a flipped digit would delete intact records.
     fn confirmed_start(&self) -> Option<i64> {
         let comparison = &self.controller.log_comparison;
         let starts = last_known_eligible(self.partition).iter().map(|replica| {
