@@ -195,7 +195,7 @@ operators see during a failure.
 | Compaction after DeleteRecords has removed an aborted transaction's records | eventually stops listing the transaction in fetch responses | can stop sooner or later, which affects no record |
 | ListOffsets by time after DeleteRecords or compaction | can miss the record | finds it |
 | ListOffsets for the maximum timestamp after DeleteRecords | can return a deleted record until its segment is removed | does too, but can remove the segment at another time |
-| The record with the maximum timestamp is not readable yet (KAFKA-21204) | returns no offset in ListOffsets | returns the newest readable record |
+| The record with the maximum timestamp is not readable yet (KAFKA-21204) | returns no offset in ListOffsets, as it does if compaction has emptied that batch | returns the newest readable record |
 | ListOffsets for the latest tiered offset after all remote segments were deleted | returns the last offset that was uploaded | returns -1 |
 
 ### Classic and consumer groups

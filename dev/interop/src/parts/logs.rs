@@ -243,7 +243,7 @@ impl Run {
         self.aborted(kafka, from, bytes)?;
         let epoch = self.prng.below(self.epoch as u64 + 2);
         self.run_on_both(kafka, &format!("end {epoch}"))?;
-        self.run_on_both(kafka, "time -3")?;
+        self.compare_newest_record(kafka)?;
         let command = format!("time {}", self.prng.below(self.clock as u64 + 20));
         let expected = kafka.execute(&command)?;
         let actual = self.milena.execute(&command, None)?;
@@ -253,6 +253,26 @@ impl Run {
         } else {
             self.check_equal(&command, &actual, &expected)
         }
+    }
+
+    /// Kafka finds nothing if compaction has emptied the batch with the maximum timestamp. Its searches by time must then
+    /// confirm Milena's record.
+    fn compare_newest_record(&mut self, kafka: &mut Kafka) -> Result<(), String> {
+        let command = "time -3";
+        let expected = kafka.execute(command)?;
+        let actual = self.milena.execute(command, None)?;
+        let timestamp = actual
+            .split(' ')
+            .nth(1)
+            .and_then(|it| it.parse::<i64>().ok());
+        let Some(timestamp) = timestamp.filter(|_| self.keyed && expected == "none") else {
+            return self.check_equal(command, &actual, &expected);
+        };
+
+        let found = kafka.execute(&format!("time {timestamp}"))?;
+        self.check_equal(command, &actual, &found)?;
+        let later = kafka.execute(&format!("time {}", timestamp + 1))?;
+        self.check_equal(command, "none", &later)
     }
 
     fn append(
