@@ -70,8 +70,11 @@ impl Log {
     /// A copy lacks the batches that were deleted, which their producers may still retry. A recovery could not find those
     /// either, so the snapshot of a new segment stores them.
     fn take_producers_of(&mut self, other: &Log, now: Now) -> Result<(), Fault> {
-        let is_known = |entry: &ProducerEntry| self.producer(entry.producer_id) == Some(entry);
-        if other.active_producers().all(is_known) {
+        let has_deleted_batch = |entry: &ProducerEntry| {
+            let oldest = entry.batches().first();
+            oldest.is_some_and(|batch| batch.last_offset < other.log_start())
+        };
+        if !other.active_producers().any(has_deleted_batch) {
             return Ok(());
         }
         drop(self.roll(now)?);
